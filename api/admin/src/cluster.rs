@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use tenure_types::{ClusterMode, ClusterSpec};
+use tenure_types::{ClusterSettings, ClusterSpec};
 use utoipa::ToSchema;
 
 use crate::{ClusterPlugin, Operation, Restorable, Restore};
@@ -163,50 +163,18 @@ pub enum ConditionStatus {
     Unknown,
 }
 
-/// Request body of `POST /v1/tenants/{tenant}/clusters`, and of `PUT` of a cluster.
+/// Request body of `POST /v1/tenants/{tenant}/clusters`, and of `PUT` of a cluster. If a cluster is restored from another one, absent settings have
+/// the values of that one.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
 pub struct CreateCluster {
     /// Name of the cluster, unique within the tenant: 1 to 63 lowercase letters, digits and hyphens. Must start with a letter and must not
     /// end with a hyphen.
-    #[schema(pattern = "^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$")]
+    #[schema(format = "name", pattern = "^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$")]
     pub name: String,
-    /// Number of shards, 1 to 500. Default 1, or as many as the cluster has whose data is restored.
-    #[schema(minimum = 1, maximum = 500)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shards: Option<u16>,
-    /// Kind of Redis server that clients see. Default: `standalone` with one shard, else `cluster`, which several shards need.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mode: Option<ClusterMode>,
-    /// Number of replicas of each shard, in addition to its primary, 0 to 5. Default 1.
-    #[schema(minimum = 0, maximum = 5)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replicas: Option<u8>,
-    /// Memory limit for the keys of each shard, in bytes: 1 MiB to 16 TiB. Default 256 MiB.
-    ///
-    /// A cluster that is restored from another cluster needs at least the memory of that cluster. For such a cluster, every setting that is
-    /// omitted has the value of the other cluster.
-    #[schema(minimum = 1_048_576, maximum = 17_592_186_044_416_i64)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub memory_bytes: Option<u64>,
-    /// Size to which the memory limit of each shard can grow by itself, in bytes. It shrinks again as far as `memory_bytes`. Default 0: the
-    /// limit is fixed.
-    #[schema(minimum = 0, maximum = 17_592_186_044_416_i64)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub memory_bytes_max: Option<u64>,
-    /// Maximum size of a request, in bytes: 1 MiB to 512 MiB. At most `memory_bytes`, and above 64 MiB at most a
-    /// quarter of it. Default: 32 MiB for a shard of 256 MiB, an eighth of a larger one, and less for one below 128 MiB.
-    #[schema(minimum = 1_048_576, maximum = 536_870_912)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub request_bytes_max: Option<u64>,
-    /// Eviction policy: `noeviction` (default), `allkeys-lru`, `allkeys-lfu`, `allkeys-random`, `allkeys-s3fifo`, `allkeys-sieve` or
-    /// `allkeys-gdsf`; their `volatile-` variants, which evict only keys with an expiry; `volatile-ttl`; or `plugin:NAME@VERSION`, which
-    /// attaches the plugin when the cluster is created and uses `allkeys-lru` while the plugin cannot run.
-    #[schema(
-        pattern = r"^(noeviction|volatile-ttl|(allkeys|volatile)-(lru|lfu|random|s3fifo|sieve|gdsf)|plugin:[^@]+@((0|[1-9][0-9]{0,5})\.){2}(0|[1-9][0-9]{0,5}))$"
-    )]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub eviction_policy: Option<String>,
+    /// Settings that can be changed later.
+    #[serde(flatten)]
+    #[schema(inline)]
+    pub settings: ClusterSettings,
     /// Whether clients connect with TLS. Default true. Without TLS, passwords and data are sent unencrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<bool>,
@@ -214,37 +182,11 @@ pub struct CreateCluster {
     /// all clusters share. Default: true while ports are free.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_port: Option<bool>,
-    /// Length of the restore window in seconds: the cluster can be restored to any moment of this time up to now. 0 to 3,024,000 (35 days).
-    /// Default 86,400 (1 day).
-    #[schema(minimum = 0, maximum = 3_024_000)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restore_window_seconds: Option<u64>,
-    /// Maximum size of the archive of each shard, in bytes: the snapshots and records that only the restore window needs. At the limit,
-    /// the window gets shorter. At least 1 MiB. Default, also for a restored cluster: 100 times `memory_bytes`, and at least 256 MiB. More
-    /// than the default needs an API key of the platform.
-    #[schema(minimum = 1_048_576)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archive_bytes_max: Option<u64>,
-    /// Time without a data command after which the cluster sleeps, in seconds. It then has no data in memory, and its next data command
-    /// waits until that is loaded again. At most 3,024,000 (35 days). Default 0: it never sleeps.
-    #[schema(minimum = 0, maximum = 3_024_000)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sleep_after_seconds: Option<u64>,
-    /// Whether a standalone cluster gets a second URL, for reading from replicas. Default false.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reader: Option<bool>,
-    /// Labels, such as `{"team": "checkout"}`: at most 50. A key has 1 to 63 letters, digits and `-_./:`, and a value at most 255 bytes
-    /// without control characters. Default none, also for a restored cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tags: Option<BTreeMap<String, String>>,
-    /// Whether requests to delete the cluster are refused. Default false, also for a restored cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub deletion_protection: Option<bool>,
     /// Initial data. Default: the cluster starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
     /// Password of the user `default`: 16 to 128 printable ASCII characters without spaces. Only its hash is stored.
-    #[schema(pattern = "^[!-~]{16,128}$")]
+    #[schema(format = "password", pattern = "^[!-~]{16,128}$")]
     pub password: String,
 }
 
@@ -257,64 +199,6 @@ impl fmt::Debug for CreateCluster {
     }
 }
 
-/// Request body of `PATCH` of a cluster. Settings that are absent stay as they are. `CreateCluster` has their rules.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct UpdateCluster {
-    /// Number of shards. Another number replaces all shards by new ones while the cluster serves, and those get the other settings of the
-    /// request. Needs cluster mode, and room for the old and the new shards together.
-    #[schema(minimum = 1, maximum = 500)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shards: Option<u16>,
-    /// Kind of Redis server that clients see. Several shards need `cluster`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mode: Option<ClusterMode>,
-    /// Number of replicas of each shard, in addition to its primary. The primary is never removed.
-    #[schema(minimum = 0, maximum = 5)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replicas: Option<u8>,
-    /// Memory limit for the keys of each shard, in bytes. Less than a shard uses needs an `allkeys-` policy, which evicts the rest.
-    /// For a cluster with `memory_bytes_max`, it is the lower bound.
-    #[schema(minimum = 1_048_576, maximum = 17_592_186_044_416_i64)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub memory_bytes: Option<u64>,
-    /// Size to which the memory limit of each shard can grow by itself, in bytes. 0 fixes it at `memory_bytes`, or at its current size.
-    #[schema(minimum = 0, maximum = 17_592_186_044_416_i64)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub memory_bytes_max: Option<u64>,
-    /// Maximum size of a request, in bytes. If absent, it is lowered as far as less memory requires.
-    #[schema(minimum = 1_048_576, maximum = 536_870_912)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub request_bytes_max: Option<u64>,
-    /// Eviction policy. It replaces a plugin that is the policy now.
-    #[schema(
-        pattern = r"^(noeviction|volatile-ttl|(allkeys|volatile)-(lru|lfu|random|s3fifo|sieve|gdsf)|plugin:[^@]+@((0|[1-9][0-9]{0,5})\.){2}(0|[1-9][0-9]{0,5}))$"
-    )]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub eviction_policy: Option<String>,
-    /// Length of the restore window in seconds. A shorter window removes the older moments for good.
-    #[schema(minimum = 0, maximum = 3_024_000)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restore_window_seconds: Option<u64>,
-    /// Maximum size of the archive of each shard, in bytes.
-    #[schema(minimum = 1_048_576)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archive_bytes_max: Option<u64>,
-    /// Time without a data command after which the cluster sleeps, in seconds. 0: it never sleeps, and wakes if it is asleep.
-    #[schema(minimum = 0, maximum = 3_024_000)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sleep_after_seconds: Option<u64>,
-    /// Whether a standalone cluster has a second URL, for reading from replicas. With false, its clients are closed and its port is given up.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reader: Option<bool>,
-    /// Labels to set. `null` removes one, and others stay.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tags: Option<BTreeMap<String, Option<String>>>,
-    /// Whether requests to delete the cluster are refused.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub deletion_protection: Option<bool>,
-}
-
 /// Request body of `POST …/clusters/{cluster}/password`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -322,7 +206,7 @@ pub struct ChangePassword {
     /// Change of the user `default`.
     pub action: PasswordAction,
     /// New password, for `rotate` and `replace`: 16 to 128 printable ASCII characters without spaces. Only its hash is stored.
-    #[schema(pattern = "^[!-~]{16,128}$")]
+    #[schema(format = "password", pattern = "^[!-~]{16,128}$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
 }
@@ -486,7 +370,7 @@ pub enum ReplicaRole {
 #[serde(deny_unknown_fields)]
 pub struct Failover {
     /// Node that becomes the primary, such as `data-2`. Default: the replica with the fewest missing records.
-    #[schema(pattern = "^data-(0|[1-9][0-9]{0,17})$")]
+    #[schema(format = "data-node", pattern = "^data-(0|[1-9][0-9]{0,17})$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
 }

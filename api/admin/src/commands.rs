@@ -16,7 +16,7 @@ pub struct RunCommands {
     /// Password of the user. It is neither stored nor logged.
     pub password: String,
     /// Shard whose primary gets the commands, such as `0002`. Default: the first. Keys of other shards get the error `MOVED`.
-    #[schema(pattern = "^[0-9]{4}$")]
+    #[schema(format = "shard", pattern = "^[0-9]{4}$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard: Option<String>,
     /// Number of the database. Default 0.

@@ -48,7 +48,7 @@ pub enum Role {
 #[serde(deny_unknown_fields)]
 pub struct CreateApiKey {
     /// Name of the key: 1 to 63 lowercase letters, digits and hyphens. Must start with a letter and must not end with a hyphen.
-    #[schema(pattern = "^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$")]
+    #[schema(format = "name", pattern = "^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$")]
     pub name: String,
     /// Permissions of the key. Cannot be higher than the caller's own role.
     pub role: Role,

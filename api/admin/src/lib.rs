@@ -37,7 +37,6 @@ pub use client::{Call, ClientError, IDEMPOTENCY_KEY, Method, Nothing, calls, per
 pub use cluster::{
     ChangePassword, Cluster, ClusterChange, ClusterState, Condition, ConditionStatus, ConditionType, CreateCluster,
     DeletedCluster, Failover, Loading, PasswordAction, Replica, ReplicaRole, Resharding, ReshardingPhase, Shard,
-    UpdateCluster,
 };
 pub use commands::{Replies, RunCommands, Word};
 pub use discovery::ScrapeTarget;
@@ -55,13 +54,13 @@ pub use plugin::{
     AttachPlugin, ClusterPlugin, Plugin, PluginLogLine, PluginModule, PluginProblem, PluginProblemKind, PluginState,
 };
 pub use port::{FreePorts, FreedPorts, RestingPort};
-pub use problem::{FieldError, Problem};
+pub use problem::{FieldError, Problem, reason};
 pub use process::{Process, ProcessState, Restarts, Upgrade};
 pub use record::{AuditEntry, Event};
 pub use snapshot::{Restorable, Restore, Snapshot};
 pub use status::{Component, Finding, HealthState, Status};
 pub use tenant::{CreateTenant, Tenant, TenantQuota, UpdateTenant};
-pub use tenure_types::{ClientCertificates, ClusterSpec, TenantSpec};
+pub use tenure_types::{ClientCertificates, ClusterSettings, ClusterSpec, TenantSpec};
 pub use usage::{Usage, UsageOptions};
 pub use user::{CreateUser, UpdateUser, User};
 

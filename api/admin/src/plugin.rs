@@ -46,7 +46,7 @@ pub struct PluginModule {
 #[serde(deny_unknown_fields)]
 pub struct AttachPlugin {
     /// Version to attach, such as `1.0.2`. It must have been pushed before, or be built in.
-    #[schema(pattern = r"^((0|[1-9][0-9]{0,5})\.){2}(0|[1-9][0-9]{0,5})$")]
+    #[schema(format = "version", pattern = r"^((0|[1-9][0-9]{0,5})\.){2}(0|[1-9][0-9]{0,5})$")]
     pub version: String,
 }
 

@@ -31,7 +31,7 @@ pub struct RestingPort {
 #[serde(deny_unknown_fields)]
 pub struct FreePorts {
     /// Name of their tenant, which may be deleted.
-    #[schema(pattern = "^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$")]
+    #[schema(format = "name", pattern = "^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
     /// Port number, on any host.

@@ -19,6 +19,9 @@ pub struct Problem {
     pub instance: String,
     /// Error code in kebab-case, for programs.
     pub code: String,
+    /// Cause in kebab-case, for programs, where a code has several that need different steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
     /// Invalid fields of the request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<FieldError>,
@@ -28,6 +31,28 @@ pub struct Problem {
     /// Id of the operation that blocks the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
+}
+
+/// Values of [`Problem::reason`]. Their meaning never changes.
+pub mod reason {
+    /// `invalid`: the user `default` cannot be removed.
+    pub const DEFAULT_USER: &str = "default-user";
+    /// `not-found`: the cluster has no such shard.
+    pub const NO_SHARD: &str = "no-shard";
+    /// `not-found`: there is no such data node.
+    pub const NO_DATA_NODE: &str = "no-data-node";
+    /// `not-found`: no node of this name has a certificate.
+    pub const NO_CERTIFICATE: &str = "no-certificate";
+    /// `already-exists`: the cluster with this name is still being deleted.
+    pub const BEING_DELETED: &str = "being-deleted";
+    /// `in-use`: the lower quota would remove backups.
+    pub const QUOTA_BELOW_USE: &str = "quota-below-use";
+    /// `last-forwarder`: the host of all URLs is the address of this node.
+    pub const HOST_OF_URLS: &str = "host-of-urls";
+    /// `no-room-to-move`: the shard has no other replica in service.
+    pub const LAST_REPLICA: &str = "last-replica";
+    /// `no-capacity`: nodes or URLs lack a free port.
+    pub const NO_PORT: &str = "no-port";
 }
 
 /// An invalid field.

@@ -40,7 +40,7 @@ pub struct Restorable {
 pub struct Restore {
     /// Name or id of a cluster of the same tenant, which may have been deleted. A name stands for the newest cluster that has or had it.
     /// The new cluster gets the same number of shards.
-    #[schema(pattern = "^([a-z]([a-z0-9-]{0,61}[a-z0-9])?|clu_[0-9a-f]{32})$")]
+    #[schema(format = "cluster", pattern = "^([a-z]([a-z0-9-]{0,61}[a-z0-9])?|clu_[0-9a-f]{32})$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
     /// Moment to restore, in RFC 3339 format. Default: now. Only with `cluster`.
@@ -60,6 +60,7 @@ pub struct Restore {
     /// Name of an RDB file of Redis or Valkey that was put into the object store, below `imports/<tenant>/`.
     #[schema(
         max_length = 255,
+        format = "import-file",
         pattern = "^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$"
     )]
     #[serde(default, skip_serializing_if = "Option::is_none")]

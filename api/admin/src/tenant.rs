@@ -39,7 +39,7 @@ pub struct TenantQuota {
 #[serde(deny_unknown_fields)]
 pub struct CreateTenant {
     /// Unique name: 1 to 63 lowercase letters, digits and hyphens. Must start with a letter and must not end with a hyphen.
-    #[schema(pattern = "^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$")]
+    #[schema(format = "name", pattern = "^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$")]
     pub name: String,
 }
 

@@ -35,17 +35,23 @@ pub struct User {
 #[serde(deny_unknown_fields)]
 pub struct CreateUser {
     /// Name: 1 to 256 bytes without spaces and control characters.
-    #[schema(min_length = 1, max_length = 256, pattern = r"^[^\x00-\x20\x7f]+$")]
+    #[schema(
+        min_length = 1,
+        max_length = 256,
+        format = "user-name",
+        pattern = r"^[^\x00-\x20\x7f]+$"
+    )]
     pub name: String,
     /// Rules of `ACL SETUSER`, separated by spaces, such as `~cache:* +@read`. Default: no permissions.
+    #[schema(format = "acl-rules")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules: Option<String>,
     /// Password: 16 to 128 printable ASCII characters without spaces. Without one, only a client certificate logs in as the user.
-    #[schema(pattern = "^[!-~]{16,128}$")]
+    #[schema(format = "password", pattern = "^[!-~]{16,128}$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
     /// Time at which it expires, in RFC 3339, or `never`, which is the default.
-    #[schema(pattern = "^(never|[0-9]{4}-[0-9]{2}-[0-9]{2}.+)$")]
+    #[schema(format = "expiry", pattern = "^(never|[0-9]{4}-[0-9]{2}-[0-9]{2}.+)$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<String>,
 }
@@ -55,23 +61,25 @@ pub struct CreateUser {
 #[serde(deny_unknown_fields)]
 pub struct UpdateUser {
     /// Rules that replace all of its permissions.
+    #[schema(format = "acl-rules")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules: Option<String>,
     /// Rules that are applied to those that it has, as by `ACL SETUSER`.
+    #[schema(format = "acl-rules")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub add_rules: Option<String>,
     /// Whether it can log in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
     /// New password: 16 to 128 printable ASCII characters without spaces.
-    #[schema(pattern = "^[!-~]{16,128}$")]
+    #[schema(format = "password", pattern = "^[!-~]{16,128}$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
     /// Change of its passwords. Default: `replace` if there is a `password`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_action: Option<PasswordAction>,
     /// Time at which it expires, in RFC 3339, or `never`.
-    #[schema(pattern = "^(never|[0-9]{4}-[0-9]{2}-[0-9]{2}.+)$")]
+    #[schema(format = "expiry", pattern = "^(never|[0-9]{4}-[0-9]{2}-[0-9]{2}.+)$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<String>,
 }

@@ -1,68 +1,204 @@
-//! Settings of a cluster, as one document: the REST API shows it, the control plane stores it, and every node that hosts a shard gets it.
-//! The document is JSON. A new setting needs a default, so that documents without it stay valid; an old one never changes its meaning.
+//! Settings of a cluster, each declared once: how it is stored, its default, and what a request may choose.
+//! They are stored as one JSON document, which the REST API shows and every node that hosts a shard gets. A new setting needs a default,
+//! so that documents without it stay valid; an old one never changes its meaning. The control plane checks how settings relate.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{ClusterMode, EvictionPolicy};
 
-/// Settings of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
-#[serde(default)]
-pub struct ClusterSpec {
+/// Defines [`ClusterSpec`] and [`ClusterSettings`] from one list. `name: Type = default` is a field of the first. If `requested: Type` follows,
+/// it is also a field of the second, whose `schema` is the rule for requests. Fields after the `;` are only in requests.
+macro_rules! settings {
+    (
+        $(
+            $(#[$stored_meta:meta])* $name:ident: $stored:ty = $default:expr
+            $(=> { $(#[$requested_meta:meta])* requested: $requested:ty })?
+        ),*;
+        $($(#[$other_meta:meta])* $other_name:ident: $other:ty),*
+    ) => {
+        /// Settings of a cluster.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+        #[serde(default)]
+        pub struct ClusterSpec {
+            $($(#[$stored_meta])* pub $name: $stored,)*
+        }
+
+        impl Default for ClusterSpec {
+            fn default() -> Self {
+                Self { $($name: $default,)* }
+            }
+        }
+
+        /// Settings in a request, and the body of `PATCH` of a cluster. There, absent settings stay as they are. The defaults are those of a new
+        /// cluster.
+        #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+        #[serde(deny_unknown_fields)]
+        #[schema(as = UpdateCluster)]
+        pub struct ClusterSettings {
+            $($(
+                $(#[$requested_meta])*
+                #[serde(skip_serializing_if = "Option::is_none")]
+                pub $name: Option<$requested>,
+            )?)*
+            $(
+                $(#[$other_meta])*
+                #[serde(skip_serializing_if = "Option::is_none")]
+                pub $other_name: Option<$other>,
+            )*
+        }
+
+        impl ClusterSettings {
+            /// Returns the request for the values in `spec`.
+            pub fn of(spec: &ClusterSpec) -> Self {
+                Self {
+                    $($($name: Option::<$requested>::from(spec.$name),)?)*
+                    $($other_name: None,)*
+                }
+            }
+
+            /// Returns `spec` with the requested values, unchecked.
+            pub fn applied_to(&self, mut spec: ClusterSpec) -> ClusterSpec {
+                $($(spec.$name = self.$name.map_or(spec.$name, <$requested>::into);)?)*
+                spec
+            }
+        }
+    };
+}
+
+settings! {
     /// Number of shards.
     #[schema(required = true)]
-    pub shards: u16,
+    shards: u16 = 1 => {
+        /// Number of shards. Default 1, or as many as the cluster has whose data is restored. A change replaces all shards by new ones while the
+        /// cluster serves, and those get the other settings of the request. That needs cluster mode, and room for the old and the new shards.
+        #[schema(minimum = 1, maximum = 500)]
+        requested: u16
+    },
+
     /// Kind of Redis server that clients see. Absent only for clusters of earlier builds: `standalone` with one shard, else `cluster`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub mode: Option<ClusterMode>,
+    mode: Option<ClusterMode> = None => {
+        /// Kind of Redis server that clients see. Default: `standalone` with one shard, else `cluster`, which several shards need.
+        requested: ClusterMode
+    },
+
     /// Number of replicas of each shard, in addition to its primary.
     #[schema(required = true)]
-    pub replicas: u8,
+    replicas: u8 = 1 => {
+        /// Number of replicas of each shard, in addition to its primary. Default 1. A change never removes the primary.
+        #[schema(maximum = 5)]
+        requested: u8
+    },
+
     /// Current memory limit for the keys of each shard, in bytes.
     #[schema(required = true)]
-    pub memory_bytes: u64,
+    memory_bytes: u64 = 256 << 20 => {
+        /// Memory limit for the keys of each shard, in bytes, and its lower bound if there is a `memory_bytes_max`. Default 256 MiB. A restored
+        /// cluster needs at least the memory of its source. Lowering it below a shard's use needs an `allkeys-` policy, which evicts the rest.
+        // 16 TiB is more than a node has, and so little that no sum over a cluster overflows.
+        #[schema(minimum = 1_048_576, maximum = 17_592_186_044_416_i64)]
+        requested: u64
+    },
+
     /// Size to which `memory_bytes` can shrink by itself. Absent if it is fixed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub memory_bytes_min: Option<u64>,
+    memory_bytes_min: Option<u64> = None,
+
     /// Size to which `memory_bytes` can grow by itself. Absent if it is fixed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub memory_bytes_max: Option<u64>,
+    memory_bytes_max: Option<u64> = None => {
+        /// Size to which the memory limit of each shard can grow by itself, in bytes. It shrinks again as far as `memory_bytes`. Default 0: the
+        /// limit is fixed at `memory_bytes`, or at its current size.
+        #[schema(maximum = 17_592_186_044_416_i64)]
+        requested: u64
+    },
+
     /// Maximum size of a request, in bytes.
     #[schema(required = true)]
-    pub request_bytes_max: u64,
+    request_bytes_max: u64 = 32 << 20 => {
+        /// Maximum size of a request, in bytes. At most `memory_bytes`, and above 64 MiB at most a quarter of it. Default: 32 MiB for a shard of
+        /// 256 MiB, an eighth of a larger one, and less for one below 128 MiB. A change to less memory lowers it as far as necessary.
+        #[schema(minimum = 1_048_576, maximum = 536_870_912)]
+        requested: u64
+    },
+
     /// Built-in eviction policy. If one of the cluster's `plugins` is an eviction policy, the built-in policy is used only while the plugin
     /// cannot run.
     #[schema(value_type = String, required = true)]
-    pub eviction_policy: EvictionPolicy,
+    eviction_policy: EvictionPolicy = EvictionPolicy::NoEviction,
+
     /// Whether clients connect with TLS.
     #[schema(required = true)]
-    pub tls: bool,
+    tls: bool = true,
+
     /// Length of the restore window in seconds: the cluster can be restored to any moment of this time up to now.
     #[schema(required = true)]
-    pub restore_window_seconds: u64,
+    restore_window_seconds: u64 = 24 * 3600 => {
+        /// Length of the restore window in seconds: the cluster can be restored to any moment of this time up to now. At most 35 days. Default
+        /// 86,400 (1 day). Shortening it removes the older moments for good.
+        #[schema(maximum = 3_024_000)]
+        requested: u64
+    },
+
     /// Maximum size of the archive of each shard, in bytes: the snapshots and records that only the restore window needs. At the limit,
     /// the window gets shorter. Absent: 100 times `memory_bytes`, and at least 256 MiB.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub archive_bytes_max: Option<u64>,
+    archive_bytes_max: Option<u64> = None => {
+        /// Maximum size of the archive of each shard, in bytes. At the limit, the restore window gets shorter. Default, also for a restored
+        /// cluster: 100 times `memory_bytes`, and at least 256 MiB. More than the default needs an API key of the platform.
+        #[schema(minimum = 1_048_576)]
+        requested: u64
+    },
+
     /// Maximum number of connections to each replica.
     #[schema(required = true)]
-    pub connections_max: u64,
+    connections_max: u64 = 10_000,
+
     /// Memory limit for all connections to a replica, in bytes: incomplete requests, queued transactions, watched keys and unread replies.
     /// Beyond it, the connection that uses most is closed. Absent: the larger of 256 MiB, five of the largest requests, and a quarter of
     /// `memory_bytes`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub clients_memory_bytes_max: Option<u64>,
+    clients_memory_bytes_max: Option<u64> = None,
+
     /// Time without a data command after which the cluster sleeps, in seconds. Absent: it never does.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub sleep_after_seconds: Option<u64>,
+    sleep_after_seconds: Option<u64> = None => {
+        /// Time without a data command after which the cluster sleeps, in seconds. It then has no data in memory, and its next data command
+        /// waits until that is loaded again. At most 35 days. Default 0: it never sleeps, and wakes if it is asleep.
+        #[schema(maximum = 3_024_000)]
+        requested: u64
+    },
+
     /// Whether the cluster has a reader URL. Absent: it has none.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub reader: bool,
+    reader: bool = false => {
+        /// Whether a standalone cluster has a second URL, for reading from replicas. Default false. Turning it off closes its clients and gives
+        /// up its port.
+        requested: bool
+    },
+
     /// Port of the reader URL, which the control plane has chosen. Absent if the cluster has no ports of its own.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub reader_port: Option<u16>,
+    reader_port: Option<u16> = None;
+
+    /// Eviction policy: `noeviction` (default), `allkeys-lru`, `allkeys-lfu`, `allkeys-random`, `allkeys-s3fifo`, `allkeys-sieve` or
+    /// `allkeys-gdsf`; their `volatile-` variants, which evict only keys with an expiry; `volatile-ttl`; or `plugin:NAME@VERSION`, which
+    /// attaches the plugin and uses `allkeys-lru` while it cannot run. A change replaces a plugin that is the policy now.
+    #[schema(
+        format = "eviction-policy",
+        pattern = r"^(noeviction|volatile-ttl|(allkeys|volatile)-(lru|lfu|random|s3fifo|sieve|gdsf)|plugin:[^@]+@((0|[1-9][0-9]{0,5})\.){2}(0|[1-9][0-9]{0,5}))$"
+    )]
+    eviction_policy: String,
+
+    /// Labels to set, such as `{"team": "checkout"}`; `null` removes one. A cluster has at most 50. A key has 1 to 63 letters, digits and `-_./:`,
+    /// and a value at most 255 bytes without control characters. Default none, also for a restored cluster.
+    tags: BTreeMap<String, Option<String>>,
+
+    /// Whether requests to delete the cluster are refused. Default false, also for a restored cluster.
+    deletion_protection: bool
 }
 
 /// Error in the settings of a cluster.
@@ -95,7 +231,7 @@ impl ClusterSpec {
     }
 
     /// Longest `sleep_after_seconds`: 35 days.
-    pub const SLEEP_AFTER_SECONDS_MAX: u64 = 35 * 24 * 3600;
+    const SLEEP_AFTER_SECONDS_MAX: u64 = 35 * 24 * 3600;
 
     /// Returns the time without a data command after which the cluster sleeps. `None` if it never does.
     pub fn sleep_after(&self) -> Option<Duration> {
@@ -184,29 +320,6 @@ impl ClusterSpec {
             return Err(ClusterSpecError::NoRoomForRequests(self.request_bytes_max));
         }
         Ok(())
-    }
-}
-
-impl Default for ClusterSpec {
-    fn default() -> Self {
-        Self {
-            shards: 1,
-            mode: None,
-            replicas: 1,
-            memory_bytes: 256 << 20,
-            memory_bytes_min: None,
-            memory_bytes_max: None,
-            request_bytes_max: 32 << 20,
-            eviction_policy: EvictionPolicy::NoEviction,
-            tls: true,
-            restore_window_seconds: 24 * 3600,
-            archive_bytes_max: None,
-            connections_max: 10_000,
-            clients_memory_bytes_max: None,
-            sleep_after_seconds: None,
-            reader: false,
-            reader_port: None,
-        }
     }
 }
 

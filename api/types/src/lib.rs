@@ -25,7 +25,7 @@ mod user;
 pub use address::{Address, Host, ParseAddressError};
 pub use check::{Check, FailedCheck};
 pub use cluster_mode::{ClusterMode, ParseClusterModeError};
-pub use cluster_spec::{ClusterSpec, ClusterSpecError};
+pub use cluster_spec::{ClusterSettings, ClusterSpec, ClusterSpecError};
 pub use epoch::Epoch;
 pub use eviction_policy::{EvictionPolicy, ParseEvictionPolicyError};
 pub use eviction_round::{EVICTION_QUEUES, EvictionRound, JudgedKey, PolicyKind, Verdict};

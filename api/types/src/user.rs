@@ -44,6 +44,7 @@ pub struct User {
 #[serde(deny_unknown_fields)]
 pub struct ClientCertificates {
     /// Certificates of the authorities that sign those of the clients, in PEM format.
+    #[schema(format = "authorities")]
     pub authorities_pem: String,
     /// Whether clients without a certificate are refused, even with a password. Default `false`.
     #[serde(default)]

@@ -18,7 +18,6 @@ use tenure_control_model::{
 use tenure_types::NodeId;
 
 pub(crate) use self::progress::{abort, finish, in_progress, plan};
-use crate::service::body::{Field, is_whole};
 use crate::text::data_node;
 use crate::view::View;
 
@@ -28,13 +27,6 @@ pub(crate) const PLANNED_MAX: usize = 500;
 /// Default number of moves that an operation has in progress. Each loads a snapshot, which takes processor time and bandwidth.
 pub(crate) const PARALLEL_DEFAULT: u8 = 4;
 pub(crate) const PARALLEL_MAX: u8 = 32;
-
-pub(crate) const PARALLEL: Field = Field {
-    name: "parallel",
-    optional: true,
-    rule: "a whole number from 1 to 32: moves in progress at a time",
-    is_valid: |value| is_whole(value, 1..=PARALLEL_MAX.into()),
-};
 
 /// Planner of moves that fit together.
 pub(crate) struct Planner<'v> {

@@ -16,11 +16,12 @@ mod call;
 pub(crate) mod concurrency;
 mod decide;
 mod error;
+pub(crate) mod formats;
 mod idempotency;
 mod paging;
 pub(crate) mod rate;
 mod request;
-pub(crate) mod rules;
+mod schema;
 pub(crate) mod sign_in;
 mod token;
 

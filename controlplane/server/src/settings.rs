@@ -1,151 +1,32 @@
-//! Settings of a cluster that can be chosen at its creation and changed later: their rules, and how a request changes them.
+//! Changes the settings of a cluster, and checks how they relate. The rule of each single one is in its declaration, in `api/types`.
 //! Guarantees that a new cluster and a changed one pass the same checks. A new cluster is a change of the defaults.
 
-use serde_json::Value;
 use sha2::{Digest, Sha256};
-use tenure_admin::UpdateCluster;
-use tenure_control_model::{Cluster, Plugin, PluginVersion, Tenant, check_quotas, size};
-use tenure_types::{ClusterMode, ClusterSpec, EvictionPolicy};
+use tenure_control_model::{Cluster, Plugin, Tenant, check_quotas, size};
+use tenure_types::{ClusterMode, ClusterSettings, ClusterSpec, EvictionPolicy};
 
-use crate::service::body::{Field, is_whole};
+use crate::service::formats::plugin_policy;
 use crate::service::{ApiError, Call, Code};
 use crate::snapshots::responding;
 use crate::view::View;
 
-const MIB: u64 = 1 << 20;
-const SHARDS_MAX: u64 = 500;
-const REPLICAS_MAX: u64 = 5;
-const MEMORY_BYTES_MIN: u64 = MIB;
-/// Maximum memory of a shard: 16 TiB. More than a node has, and small enough that no sum over a cluster overflows.
-const MEMORY_BYTES_MAX: u64 = 16 << 40;
-const REQUEST_BYTES_MIN: u64 = MIB;
-/// 35 days.
-const RESTORE_WINDOW_SECONDS_MAX: u64 = 35 * 24 * 3600;
 const TAGS_MAX: usize = 50;
-const TAGS: &str = "at most 50 texts of up to 255 bytes without control characters, whose keys have 1 to 63 letters, \
-                    digits and -_./:";
-
-/// Rule for passwords.
-pub(crate) const PASSWORD: Field = Field {
-    name: "password",
-    optional: false,
-    rule: "16 to 128 printable ASCII characters without spaces",
-    is_valid: |value| value.as_str().is_some_and(is_password),
-};
-
-/// Fields of `UpdateCluster`. `CreateCluster` has them, too.
-pub(crate) const FIELDS: &[Field] = &[
-    Field {
-        name: "shards",
-        optional: true,
-        rule: "a whole number from 1 to 500",
-        is_valid: |value| is_whole(value, 1..=SHARDS_MAX),
-    },
-    Field {
-        name: "mode",
-        optional: true,
-        rule: "standalone or cluster",
-        is_valid: |value| value.as_str().is_some_and(|name| name.parse::<ClusterMode>().is_ok()),
-    },
-    Field {
-        name: "replicas",
-        optional: true,
-        rule: "a whole number from 0 to 5: replicas of each shard in addition to its primary",
-        is_valid: |value| is_whole(value, 0..=REPLICAS_MAX),
-    },
-    Field {
-        name: "memory_bytes",
-        optional: true,
-        rule: "from 1 MiB to 16 TiB for one shard, a whole number of bytes",
-        is_valid: |value| is_whole(value, MEMORY_BYTES_MIN..=MEMORY_BYTES_MAX),
-    },
-    Field {
-        name: "memory_bytes_max",
-        optional: true,
-        rule: "up to 16 TiB for one shard, a whole number of bytes",
-        is_valid: |value| is_whole(value, 0..=MEMORY_BYTES_MAX),
-    },
-    Field {
-        name: "request_bytes_max",
-        optional: true,
-        rule: "from 1 MiB to 512 MiB, a whole number of bytes",
-        is_valid: |value| is_whole(value, REQUEST_BYTES_MIN..=ClusterSpec::REQUEST_BYTES_MAX),
-    },
-    Field {
-        name: "eviction_policy",
-        optional: true,
-        rule: "an eviction policy, such as noeviction, allkeys-lru, allkeys-s3fifo or volatile-ttl (use/eviction.md in the book has all), or plugin:NAME@VERSION",
-        is_valid: |value| {
-            value
-                .as_str()
-                .is_some_and(|name| is_policy(name) || plugin_policy(name).is_some())
-        },
-    },
-    Field {
-        name: "restore_window_seconds",
-        optional: true,
-        rule: "from 0 to 35 days, a whole number of seconds",
-        is_valid: |value| is_whole(value, 0..=RESTORE_WINDOW_SECONDS_MAX),
-    },
-    Field {
-        name: "archive_bytes_max",
-        optional: true,
-        rule: "at least 1 MiB for one shard, a whole number of bytes",
-        is_valid: |value| is_whole(value, MIB..=u64::MAX),
-    },
-    Field {
-        name: "sleep_after_seconds",
-        optional: true,
-        rule: "up to 35 days, a whole number of seconds; 0 for a cluster that never sleeps",
-        is_valid: |value| is_whole(value, 0..=ClusterSpec::SLEEP_AFTER_SECONDS_MAX),
-    },
-    Field {
-        name: "reader",
-        optional: true,
-        rule: "true or false",
-        is_valid: Value::is_boolean,
-    },
-    Field {
-        name: "tags",
-        optional: true,
-        rule: TAGS,
-        is_valid: |value| value.as_object().is_some_and(|tags| tags.iter().all(is_tag)),
-    },
-    Field {
-        name: "deletion_protection",
-        optional: true,
-        rule: "true or false",
-        is_valid: Value::is_boolean,
-    },
-];
+const TAGS: &str =
+    "texts of up to 255 bytes without control characters, whose keys have 1 to 63 letters, digits and -_./:";
 
 /// Returns the cluster with the requested settings.
-pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Cluster, ApiError> {
-    // Names every field, so that no setting can be requested without effect.
-    let UpdateCluster {
-        shards,
-        mode,
-        replicas,
-        memory_bytes,
-        memory_bytes_max,
-        request_bytes_max,
-        eviction_policy,
-        restore_window_seconds,
-        archive_bytes_max,
-        sleep_after_seconds,
-        reader,
-        tags,
-        deletion_protection,
-    } = requested;
-    let old = before.spec;
-    let shards = shards.unwrap_or(old.shards);
-    if mode.is_some_and(|mode| !mode.allows(shards.into())) {
+pub(crate) fn changed(before: &Cluster, requested: &ClusterSettings) -> Result<Cluster, ApiError> {
+    let (old, new) = (before.spec, requested.applied_to(before.spec));
+    let (shards, reader) = (new.shards, new.reader);
+    if requested.mode.is_some_and(|mode| !mode.allows(shards.into())) {
         let rule = format!("cluster for {shards} shards: a standalone cluster has one shard");
         return Err(ApiError::invalid_field("/mode", rule));
     }
-    let memory_bytes_max = memory_bytes_max.or(old.memory_bytes_max).filter(|max| *max > 0);
+    let memory_bytes_max = new.memory_bytes_max.filter(|max| *max > 0);
     // With bounds, this is the lower one. The largest request has to fit it, so that shrinking never refuses one.
-    let memory_bytes = memory_bytes.unwrap_or(memory_bytes_max.map_or(old.memory_bytes, |_| old.memory_bytes_lowest()));
+    let memory_bytes = requested
+        .memory_bytes
+        .unwrap_or(memory_bytes_max.map_or(old.memory_bytes, |_| old.memory_bytes_lowest()));
     if let Some(max) = memory_bytes_max.filter(|max| *max < memory_bytes) {
         let (max, min) = (size(max), size(memory_bytes));
         let rule =
@@ -153,7 +34,7 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
         return Err(ApiError::invalid_field("/memory_bytes_max", rule));
     }
     let highest = ClusterSpec::request_bytes_highest(memory_bytes);
-    let request_bytes_max = match *request_bytes_max {
+    let request_bytes_max = match requested.request_bytes_max {
         Some(bytes) if bytes > highest => {
             let rule = format!(
                 "at most {} ({highest} bytes) for a shard with {}",
@@ -168,27 +49,18 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
     };
     // A plugin's name is no policy: `allkeys-lru` is used while the plugin cannot run, and after it is detached.
     let policy = |name: &String| name.parse().unwrap_or(EvictionPolicy::AllKeysLru);
-    let reader = reader.unwrap_or(old.reader);
     let mut after = Cluster {
         spec: ClusterSpec {
-            shards,
-            mode: mode.or(old.mode),
-            replicas: replicas.unwrap_or(old.replicas),
             memory_bytes,
             memory_bytes_min: memory_bytes_max.and(Some(memory_bytes)),
             memory_bytes_max,
             request_bytes_max,
-            eviction_policy: eviction_policy.as_ref().map_or(old.eviction_policy, policy),
-            restore_window_seconds: restore_window_seconds.unwrap_or(old.restore_window_seconds),
-            archive_bytes_max: archive_bytes_max.or(old.archive_bytes_max),
-            sleep_after_seconds: sleep_after_seconds
-                .or(old.sleep_after_seconds)
-                .filter(|seconds| *seconds > 0),
-            reader,
+            eviction_policy: requested.eviction_policy.as_ref().map_or(old.eviction_policy, policy),
+            sleep_after_seconds: new.sleep_after_seconds.filter(|seconds| *seconds > 0),
             reader_port: old.reader_port.filter(|_| reader),
-            ..old
+            ..new
         },
-        is_protected: deletion_protection.unwrap_or(before.is_protected),
+        is_protected: requested.deletion_protection.unwrap_or(before.is_protected),
         ..before.clone()
     };
     if reader && after.spec.mode() == ClusterMode::Cluster {
@@ -196,7 +68,10 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
         return Err(ApiError::invalid_field("/reader", rule));
     }
     keep_grown_memory(&mut after.spec, &old);
-    for (key, value) in tags.iter().flatten() {
+    for (key, value) in requested.tags.iter().flatten() {
+        if !is_tag(key, value.as_deref().unwrap_or_default()) {
+            return Err(ApiError::invalid_field("/tags", TAGS));
+        }
         match value {
             Some(value) => after.tags.insert(key.clone(), value.clone()),
             None => after.tags.remove(key),
@@ -285,26 +160,10 @@ pub(crate) fn hash(password: &str) -> [u8; 32] {
     Sha256::digest(password).into()
 }
 
-/// Returns name and version of an eviction policy that is a plugin, such as `plugin:gdsf@1.0.0`.
-fn plugin_policy(name: &str) -> Option<(&str, &str)> {
-    let (name, version) = name.strip_prefix("plugin:")?.split_once('@')?;
-    version.parse::<PluginVersion>().ok()?;
-    Some((name, version))
-}
-
-/// Whether this is the name of an eviction policy, exactly as it is stored.
-fn is_policy(name: &str) -> bool {
-    name.parse().is_ok_and(|policy: EvictionPolicy| policy.name() == name)
-}
-
-fn is_password(text: &str) -> bool {
-    (16..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
-}
-
-fn is_tag((key, value): (&String, &Value)) -> bool {
+fn is_tag(key: &str, value: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
-    let is_text = |text: &str| text.len() <= 255 && !text.chars().any(char::is_control);
     (1..=63).contains(&key.len())
         && key.bytes().all(is_plain)
-        && (value.is_null() || value.as_str().is_some_and(is_text))
+        && value.len() <= 255
+        && !value.chars().any(char::is_control)
 }

@@ -7,7 +7,48 @@ use sqlx::migrate::{MigrateError, Migration, MigrationType, Migrator};
 
 /// Migrations from an empty database to the current schema, in order: number, description and text. After the first release, their text
 /// never changes. Until then it may change, and databases of earlier builds are refused. Numbers below 10 belong to such builds.
-pub(crate) type Migrations = &'static [(i64, &'static str, &'static str)];
+type Migrations = &'static [(i64, &'static str, &'static str)];
+
+/// Migration from a file in the folder of an engine.
+macro_rules! migration {
+    ($engine:literal, $number:literal, $name:literal) => {
+        (
+            $number,
+            $name,
+            include_str!(concat!("../migrations/", $engine, "/00", $number, "_", $name, ".sql")),
+        )
+    };
+}
+
+/// Migrations of an engine: its own first ones, then those that both have. One that only locks out older versions is just a comment.
+macro_rules! migrations {
+    ($engine:literal: $($number:literal $name:literal),*) => {
+        &[
+            $(migration!($engine, $number, $name),)*
+            migration!($engine, 19, "ports"),
+            migration!($engine, 20, "identities"),
+            migration!($engine, 21, "processes"),
+            migration!($engine, 22, "client_certificates"),
+            migration!($engine, 23, "quotas"),
+            migration!($engine, 24, "usage"),
+            migration!($engine, 25, "plugin_logs"),
+            migration!($engine, 26, "sign_ins"),
+            migration!($engine, 27, "resharding"),
+            migration!($engine, 28, "many_clusters"),
+            (29, "readers", "-- Clusters may have a reader URL, with a port in their settings. An older control plane would give that port to another cluster.\n"),
+            migration!($engine, 30, "resting_ports"),
+            migration!($engine, 31, "retired_replicas"),
+            migration!($engine, 32, "failed_checks"),
+            migration!($engine, 33, "logged_generation"),
+        ]
+    };
+}
+
+pub(crate) const POSTGRES_MIGRATIONS: Migrations = migrations!("postgres": 18 "init");
+pub(crate) const SQLITE_MIGRATIONS: Migrations = migrations!("sqlite":
+    10 "init", 11 "tenant_spec", 12 "tenant_crashes", 13 "truncated_streams", 14 "gateway_host",
+    15 "workflows", 16 "changes", 17 "moves", 18 "control_planes"
+);
 
 /// Error when opening a database. `database` is the path of its file, or its address without the password.
 #[derive(Debug, thiserror::Error)]

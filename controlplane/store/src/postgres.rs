@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use crate::open::{Migrations, OpenError, migrator};
+use crate::open::{OpenError, POSTGRES_MIGRATIONS, migrator};
 use crate::sql::{Engine, Fields, Kind, Row, SqlError, Transaction, Value, conversions};
 use crate::store::SqlStore;
 use crate::{SqliteStore, StoreError};
@@ -29,65 +29,6 @@ const READERS_MAX: usize = 8;
 
 /// Timeout for beginning a transaction, and for each of its statements.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-
-const MIGRATIONS: Migrations = &[
-    (18, "init", include_str!("../migrations/postgres/0018_init.sql")),
-    (19, "ports", include_str!("../migrations/postgres/0019_ports.sql")),
-    (
-        20,
-        "identities",
-        include_str!("../migrations/postgres/0020_identities.sql"),
-    ),
-    (
-        21,
-        "processes",
-        include_str!("../migrations/postgres/0021_processes.sql"),
-    ),
-    (
-        22,
-        "client_certificates",
-        include_str!("../migrations/postgres/0022_client_certificates.sql"),
-    ),
-    (23, "quotas", include_str!("../migrations/postgres/0023_quotas.sql")),
-    (24, "usage", include_str!("../migrations/postgres/0024_usage.sql")),
-    (
-        25,
-        "plugin logs",
-        include_str!("../migrations/postgres/0025_plugin_logs.sql"),
-    ),
-    (26, "sign-ins", include_str!("../migrations/postgres/0026_sign_ins.sql")),
-    (
-        27,
-        "resharding",
-        include_str!("../migrations/postgres/0027_resharding.sql"),
-    ),
-    (
-        28,
-        "many clusters",
-        include_str!("../migrations/postgres/0028_many_clusters.sql"),
-    ),
-    (29, "readers", include_str!("../migrations/postgres/0029_readers.sql")),
-    (
-        30,
-        "resting ports",
-        include_str!("../migrations/postgres/0030_resting_ports.sql"),
-    ),
-    (
-        31,
-        "retired replicas",
-        include_str!("../migrations/postgres/0031_retired_replicas.sql"),
-    ),
-    (
-        32,
-        "failed checks",
-        include_str!("../migrations/postgres/0032_failed_checks.sql"),
-    ),
-    (
-        33,
-        "logged generation",
-        include_str!("../migrations/postgres/0033_logged_generation.sql"),
-    ),
-];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.
 const TABLES: &str = "platform gateway tenants clusters nodes node_reports report_pages shards replicas plugins plugin_modules attachments \
@@ -145,8 +86,8 @@ impl PostgresStore {
         // As text, because its message repeats that of its source.
         let mut connection = connection.map_err(|error| OpenError::unusable(name, error.to_string()))?;
         // Takes a lock, so several processes may start at once.
-        let migrated = migrator(MIGRATIONS).run(&mut connection).await;
-        migrated.map_err(|error| OpenError::not_migrated(name, MIGRATIONS, error))?;
+        let migrated = migrator(POSTGRES_MIGRATIONS).run(&mut connection).await;
+        migrated.map_err(|error| OpenError::not_migrated(name, POSTGRES_MIGRATIONS, error))?;
         let pool = |connections_max, idle| {
             let (options, permits) = (options.clone(), Arc::new(Semaphore::new(connections_max)));
             Arc::new(Pool { options, permits, idle })

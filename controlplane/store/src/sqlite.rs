@@ -17,7 +17,7 @@ use sqlx::AssertSqlSafe;
 use sqlx::sqlite::{Sqlite, SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqlitePoolOptions, SqliteSynchronous};
 
 use crate::StoreError;
-use crate::open::{Migrations, OpenError, migrator};
+use crate::open::{OpenError, SQLITE_MIGRATIONS, migrator};
 use crate::sql::{Engine, Row, SqlError, Transaction, Value, conversions};
 use crate::store::{SqlStore, WORLD_TABLES};
 
@@ -37,89 +37,6 @@ const READERS_MAX: u32 = 4;
 /// Maximum time that a transaction waits for a connection, and for locks of other processes.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-const MIGRATIONS: Migrations = &[
-    (10, "init", include_str!("../migrations/sqlite/0010_init.sql")),
-    (
-        11,
-        "tenant spec",
-        include_str!("../migrations/sqlite/0011_tenant_spec.sql"),
-    ),
-    (
-        12,
-        "tenant crashes",
-        include_str!("../migrations/sqlite/0012_tenant_crashes.sql"),
-    ),
-    (
-        13,
-        "truncated streams",
-        include_str!("../migrations/sqlite/0013_truncated_streams.sql"),
-    ),
-    (
-        14,
-        "gateway host",
-        include_str!("../migrations/sqlite/0014_gateway_host.sql"),
-    ),
-    (15, "workflows", include_str!("../migrations/sqlite/0015_workflows.sql")),
-    (16, "changes", include_str!("../migrations/sqlite/0016_changes.sql")),
-    (17, "moves", include_str!("../migrations/sqlite/0017_moves.sql")),
-    (
-        18,
-        "control planes",
-        include_str!("../migrations/sqlite/0018_control_planes.sql"),
-    ),
-    (19, "ports", include_str!("../migrations/sqlite/0019_ports.sql")),
-    (
-        20,
-        "identities",
-        include_str!("../migrations/sqlite/0020_identities.sql"),
-    ),
-    (21, "processes", include_str!("../migrations/sqlite/0021_processes.sql")),
-    (
-        22,
-        "client_certificates",
-        include_str!("../migrations/sqlite/0022_client_certificates.sql"),
-    ),
-    (23, "quotas", include_str!("../migrations/sqlite/0023_quotas.sql")),
-    (24, "usage", include_str!("../migrations/sqlite/0024_usage.sql")),
-    (
-        25,
-        "plugin logs",
-        include_str!("../migrations/sqlite/0025_plugin_logs.sql"),
-    ),
-    (26, "sign-ins", include_str!("../migrations/sqlite/0026_sign_ins.sql")),
-    (
-        27,
-        "resharding",
-        include_str!("../migrations/sqlite/0027_resharding.sql"),
-    ),
-    (
-        28,
-        "many clusters",
-        include_str!("../migrations/sqlite/0028_many_clusters.sql"),
-    ),
-    (29, "readers", include_str!("../migrations/sqlite/0029_readers.sql")),
-    (
-        30,
-        "resting ports",
-        include_str!("../migrations/sqlite/0030_resting_ports.sql"),
-    ),
-    (
-        31,
-        "retired replicas",
-        include_str!("../migrations/sqlite/0031_retired_replicas.sql"),
-    ),
-    (
-        32,
-        "failed checks",
-        include_str!("../migrations/sqlite/0032_failed_checks.sql"),
-    ),
-    (
-        33,
-        "logged generation",
-        include_str!("../migrations/sqlite/0033_logged_generation.sql"),
-    ),
-];
-
 impl SqliteStore {
     /// Opens the database in this file, or creates it. Upgrades an older schema. Restricts the permissions of the file to its owner,
     /// because it contains keys.
@@ -128,8 +45,8 @@ impl SqliteStore {
         protect(path).map_err(|error| OpenError::unusable(name, error))?;
         let unusable = |error| OpenError::unusable(name, error);
         let writer = pool(1, options(path)).await.map_err(unusable)?;
-        let migrated = migrator(MIGRATIONS).run(&writer).await;
-        migrated.map_err(|error| OpenError::not_migrated(name, MIGRATIONS, error))?;
+        let migrated = migrator(SQLITE_MIGRATIONS).run(&writer).await;
+        migrated.map_err(|error| OpenError::not_migrated(name, SQLITE_MIGRATIONS, error))?;
         create_triggers(&writer).await.map_err(unusable)?;
         let readers = pool(READERS_MAX, options(path).pragma("query_only", "ON"));
         let readers = readers.await.map_err(unusable)?;

@@ -15,6 +15,7 @@ mod fork;
 mod list;
 pub(super) mod password;
 mod restore;
+mod settings;
 mod show;
 mod update;
 mod url;
@@ -28,14 +29,22 @@ pub enum Cluster {
     /// Create a cluster.
     Create(create::Arguments),
     /// Create a cluster from the data of another one at a point in time, of a deleted one, or from an RDB file.
+    ///
+    /// Settings without a flag are those of the other cluster, apart from --archive-max, --tag and --deletion-protection. The new
+    /// cluster needs at least as much memory.
     Restore(restore::Arguments),
     /// Create a cluster from the current data of another one.
+    ///
+    /// Settings without a flag are those of the other cluster, apart from --archive-max, --tag and --deletion-protection. The new
+    /// cluster needs at least as much memory.
     Fork(fork::Arguments),
     /// List the clusters of a tenant.
     List(list::Arguments),
     /// Show a cluster: settings, conditions, and where its shards run.
     Show(show::Arguments),
     /// Change a cluster while it serves. Its URL stays.
+    ///
+    /// Settings without a flag stay as they are. The defaults below are those of a new cluster.
     Update(update::Arguments),
     /// Sample the reads of a cluster, and show how many would miss with other eviction policies and sizes of memory.
     Advise(advise::Arguments),

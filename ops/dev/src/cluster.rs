@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use tenure_admin::calls;
-use tenure_admin::{ClientError, CreateCluster, CreateTenant, Node, Operation, OperationState, Shard, UpdateTenant};
+use tenure_admin::{
+    ClientError, ClusterSettings, CreateCluster, CreateTenant, Node, Operation, OperationState, Shard, UpdateTenant,
+};
 use tenure_cli::api_client::{ApiClient, CallError};
 use tenure_engine::SLOTS;
 use tenure_program::failure::{DEFECT, Failure, OrHint};
@@ -47,10 +49,13 @@ pub(super) fn create(api: &ApiClient, saved: &SavedSettings) -> Result<(), Failu
     let shape = saved.shape;
     let cluster = CreateCluster {
         name: DEMO.to_owned(),
-        shards: Some(shape.shards),
-        mode: Some(shape.mode),
-        replicas: u8::try_from(shape.replicas).ok(),
-        memory_bytes: u64::try_from(shape.shard_memory_bytes()).ok(),
+        settings: ClusterSettings {
+            shards: Some(shape.shards),
+            mode: Some(shape.mode),
+            replicas: u8::try_from(shape.replicas).ok(),
+            memory_bytes: u64::try_from(shape.shard_memory_bytes()).ok(),
+            ..ClusterSettings::default()
+        },
         tls: Some(shape.tls),
         password: saved.password.clone(),
         ..CreateCluster::default()

@@ -31,7 +31,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use crate::platform::{self, Platform};
-use crate::resource::{DeletionPolicy, Endpoint, Spec, in_own_terms, kind};
+use crate::resource::{DeletionPolicy, Endpoint, Spec, capitalized, in_own_terms, kind};
 use crate::status::{Obstacle, Status, has_failed, is_managed};
 
 /// Name of the controller in the objects that it writes.
@@ -540,15 +540,8 @@ fn refusal(problem: Box<Problem>) -> Obstacle {
     if problem.operation.is_some() {
         return Obstacle::Busy(problem.detail);
     }
-    let capitalized = |word: &str| {
-        word.chars()
-            .take(1)
-            .flat_map(char::to_uppercase)
-            .chain(word.chars().skip(1))
-            .collect::<String>()
-    };
     Obstacle::Refused(
         problem.code.split('-').map(capitalized).collect(),
-        in_own_terms(&problem.detail),
+        in_own_terms(&problem),
     )
 }

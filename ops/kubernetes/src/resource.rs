@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use kube::api::{ApiResource, GroupVersionKind};
 use serde::Deserialize;
-use tenure_admin::{Cluster, CreateCluster, Restore, percent_encoded};
+use tenure_admin::{Cluster, ClusterSettings, CreateCluster, FieldError, Problem, Restore, percent_encoded};
 use tenure_types::ClusterMode;
 
 /// Tag of the clusters that the controller may change, and its value.
@@ -25,29 +25,35 @@ const UNITS: [(&str, u64); 9] = [
     ("Ti", 1 << 40),
 ];
 
-/// Fields of the API, as its errors name them, and those of the resource.
-const FIELDS: [(&str, &str); 13] = [
-    ("/memory_bytes:", "spec.memory:"),
-    ("/memory_bytes_max:", "spec.memoryMax:"),
-    ("/replicas:", "spec.replicas:"),
-    ("/mode:", "spec.mode:"),
-    ("/eviction_policy:", "spec.evictionPolicy:"),
-    ("/request_bytes_max:", "spec.requestMax:"),
-    ("/restore_window_seconds:", "spec.restoreWindow:"),
-    ("/sleep_after_seconds:", "spec.sleepAfter:"),
-    ("/reader:", "spec.reader:"),
-    ("/tags:", "spec.tags:"),
-    ("/restore:", "spec.restore:"),
-    ("/restore/", "spec.restore."),
-    ("/password:", "password in the Secret:"),
-];
+/// Returns an error of the API with the names that fields have in the resource, such as `spec.memoryMax` for `/memory_bytes_max`.
+pub(crate) fn in_own_terms(problem: &Problem) -> String {
+    let own = |FieldError { field, rule }: &FieldError| {
+        let field = match field.as_str() {
+            "/name" => "metadata.name".to_owned(),
+            "/password" => "password in the Secret".to_owned(),
+            path => {
+                let mut words = path.split('_').filter(|word| !["bytes", "seconds"].contains(word));
+                let first = words.next().unwrap_or_default();
+                format!("spec{first}{}", String::from_iter(words.map(capitalized))).replace('/', ".")
+            }
+        };
+        format!("{field}: {}", rule.replace("rdb_file", "rdbFile"))
+    };
+    match problem.errors.as_slice() {
+        [] => problem.detail.clone(),
+        errors => Vec::from_iter(errors.iter().map(own)).join("; "),
+    }
+}
 
-/// Returns an error message of the API with the names that fields have in the resource.
-pub(crate) fn in_own_terms(message: &str) -> String {
-    let message = message.replace("rdb_file", "rdbFile");
-    FIELDS
-        .iter()
-        .fold(message, |message, (api, own)| message.replace(api, own))
+/// Returns a word with a capital at its start.
+pub(crate) fn capitalized(word: &str) -> String {
+    let mut letters = word.chars();
+    letters
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .chain(letters)
+        .collect()
 }
 
 /// Returns the type of the resource.
@@ -103,7 +109,7 @@ pub(crate) enum DeletionPolicy {
 }
 
 impl Spec {
-    /// Returns the request that makes a cluster match. Settings that only an operator makes stay as they are in `found`.
+    /// Returns the request that makes a cluster match. Settings that the resource has no field for stay as they are in `found`.
     pub(crate) fn request(&self, name: &str, password: &str, found: Option<&Cluster>) -> Result<CreateCluster> {
         let seconds = |time: &Option<String>| {
             let parsed = time.as_deref().map(humantime::parse_duration).transpose();
@@ -111,8 +117,7 @@ impl Spec {
         };
         let mut tags = self.tags.clone();
         tags.insert(MANAGED_TAG.0.to_owned(), MANAGED_TAG.1.to_owned());
-        Ok(CreateCluster {
-            name: name.to_owned(),
+        let settings = ClusterSettings {
             shards: self.shards,
             mode: self.mode,
             replicas: self.replicas,
@@ -120,11 +125,17 @@ impl Spec {
             memory_bytes_max: self.memory_max.as_ref().map(bytes).transpose().context("memoryMax")?,
             request_bytes_max: self.request_max.as_ref().map(bytes).transpose().context("requestMax")?,
             eviction_policy: self.eviction_policy.clone(),
-            tls: self.tls,
             restore_window_seconds: seconds(&self.restore_window).context("restoreWindow")?,
             sleep_after_seconds: seconds(&self.sleep_after).context("sleepAfter")?,
             reader: self.reader,
-            tags: Some(tags),
+            tags: Some(tags.into_iter().map(|(key, value)| (key, Some(value))).collect()),
+            deletion_protection: found.map(|found| found.deletion_protection),
+            ..found.map(|found| ClusterSettings::of(&found.spec)).unwrap_or_default()
+        };
+        Ok(CreateCluster {
+            name: name.to_owned(),
+            settings,
+            tls: self.tls,
             restore: self.restore.as_ref().map(|source| Restore {
                 cluster: source.cluster.clone(),
                 at: source.at.clone(),
@@ -132,8 +143,6 @@ impl Spec {
                 ..Restore::default()
             }),
             password: password.to_owned(),
-            archive_bytes_max: found.and_then(|found| found.spec.archive_bytes_max),
-            deletion_protection: found.map(|found| found.deletion_protection),
             own_port: None,
         })
     }
@@ -232,7 +241,7 @@ mod tests {
         ] {
             let found = request(json!({ "memory": memory }))
                 .ok()
-                .and_then(|request| request.memory_bytes);
+                .and_then(|request| request.settings.memory_bytes);
             assert_eq!(found, expected, "{memory}");
         }
     }
@@ -241,8 +250,19 @@ mod tests {
     fn no_specification_removes_the_tag_by_which_a_cluster_is_managed() {
         let tags = request(json!({ "tags": { "managed-by": "me", "team": "a" } }))
             .unwrap()
+            .settings
             .tags;
         assert_eq!(json!(tags), json!({ "managed-by": "kubernetes", "team": "a" }));
+    }
+
+    #[test]
+    fn errors_name_the_fields_of_the_resource() {
+        let errors = ["/memory_bytes_max", "/sleep_after_seconds", "/restore/rdb_file"]
+            .map(|field| json!({"field": field, "rule": "x"}));
+        let problem =
+            json!({"type": "", "title": "", "status": 400, "detail": "", "instance": "", "code": "", "errors": errors});
+        let expected = "spec.memoryMax: x; spec.sleepAfter: x; spec.restore.rdbFile: x";
+        assert_eq!(in_own_terms(&serde_json::from_value(problem).unwrap()), expected);
     }
 
     #[test]

@@ -442,10 +442,7 @@ fn issuer(credentials: &Credentials) -> Fingerprint {
 }
 
 fn refused(address: &Address, reason: String) -> Failure {
-    let hint = match reason.contains("join token") {
-        true => NEW_TOKEN,
-        false => "tenure certificate list shows all nodes",
-    };
+    let hint = "tenure join-token create makes a new token, and tenure certificate list shows all nodes";
     Failure::new(
         anyhow!(reason).context(format!("the control plane at {address} has refused this node")),
         hint,

@@ -6,10 +6,10 @@ use super::target::Target;
 use super::{Call, Method, Nothing};
 use crate::{
     ApiKey, AttachPlugin, AuditEntry, Authorities, ChangePassword, ClientCertificates, Cluster, ClusterChange,
-    CreateApiKey, CreateCluster, CreateJoinToken, CreateTenant, CreateUser, DeletedCluster, DrainNode, Event, Failover,
-    FreePorts, FreedPorts, JoinToken, Lease, List, LogGroups, Moves, NewApiKey, NewJoinToken, Node, NodeCertificate,
-    Operation, Plugin, PluginLogLine, PluginModule, Process, Rebalance, Restarts, RestingPort, RotateAuthority,
-    ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateCluster, UpdateTenant, UpdateUser, Upgrade, Usage,
+    ClusterSettings, CreateApiKey, CreateCluster, CreateJoinToken, CreateTenant, CreateUser, DeletedCluster, DrainNode,
+    Event, Failover, FreePorts, FreedPorts, JoinToken, Lease, List, LogGroups, Moves, NewApiKey, NewJoinToken, Node,
+    NodeCertificate, Operation, Plugin, PluginLogLine, PluginModule, Process, Rebalance, Restarts, RestingPort,
+    RotateAuthority, ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateTenant, UpdateUser, Upgrade, Usage,
     UsageOptions, User, WhoAmI,
 };
 
@@ -139,7 +139,7 @@ pub fn put_cluster(tenant: &str, body: &CreateCluster, options: Update) -> Call<
 
 /// `PATCH /v1/tenants/{tenant}/clusters/{cluster}`
 #[must_use]
-pub fn update_cluster(tenant: &str, cluster: &str, body: &UpdateCluster, options: Update) -> Call<ClusterChange> {
+pub fn update_cluster(tenant: &str, cluster: &str, body: &ClusterSettings, options: Update) -> Call<ClusterChange> {
     update(Method::Patch, tenant, cluster, options).with_body(body)
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::calls::{self, KeyScope, Page};
 use super::{Call, ClientError, Method, Nothing};
-use crate::{AttachPlugin, CreateCluster, CreateTenant, Failover, LogGroups, Restore, Tenant};
+use crate::{AttachPlugin, ClusterSettings, CreateCluster, CreateTenant, Failover, LogGroups, Restore, Tenant};
 
 fn sent<T>(call: &Call<T>) -> (&'static str, &str, &str) {
     let body = call
@@ -23,23 +23,12 @@ fn each_endpoint_has_its_method_path_and_body() {
     };
     let cluster = CreateCluster {
         name: "shop".to_owned(),
-        shards: Some(2),
-        mode: None,
-        replicas: None,
-        memory_bytes: None,
-        request_bytes_max: None,
-        eviction_policy: None,
-        tls: None,
-        restore_window_seconds: None,
-        archive_bytes_max: None,
-        restore: None,
+        settings: ClusterSettings {
+            shards: Some(2),
+            ..ClusterSettings::default()
+        },
         password: "0123456789abcdef".to_owned(),
-        deletion_protection: None,
-        tags: None,
-        memory_bytes_max: None,
-        sleep_after_seconds: None,
-        own_port: None,
-        reader: None,
+        ..CreateCluster::default()
     };
     let body = r#"{"name":"shop","shards":2,"password":"0123456789abcdef"}"#;
     let tenant = CreateTenant {
@@ -94,10 +83,10 @@ fn each_endpoint_has_its_method_path_and_body() {
         )
     );
     let restored = CreateCluster {
-        shards: None,
-        mode: None,
-        restore_window_seconds: Some(3600),
-        archive_bytes_max: None,
+        settings: ClusterSettings {
+            restore_window_seconds: Some(3600),
+            ..ClusterSettings::default()
+        },
         restore: Some(Restore {
             cluster: Some("old".to_owned()),
             at: Some("2026-11-22T10:15:00Z".to_owned()),
@@ -278,24 +267,8 @@ fn a_missing_leader_is_serialized_as_null() {
 #[test]
 fn debug_output_omits_the_body() {
     let cluster = CreateCluster {
-        name: "shop".to_owned(),
-        shards: None,
-        mode: None,
-        replicas: None,
-        memory_bytes: None,
-        request_bytes_max: None,
-        eviction_policy: None,
-        tls: None,
-        restore_window_seconds: None,
-        archive_bytes_max: None,
-        restore: None,
         password: "0123456789abcdef".to_owned(),
-        deletion_protection: None,
-        tags: None,
-        memory_bytes_max: None,
-        sleep_after_seconds: None,
-        own_port: None,
-        reader: None,
+        ..CreateCluster::default()
     };
     let call = calls::create_cluster("demo", &cluster, false);
     assert_eq!(format!("{call:?}"), "POST /v1/tenants/demo/clusters");

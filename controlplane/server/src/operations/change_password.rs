@@ -7,9 +7,8 @@ use tenure_admin::{self as api, ClusterChange, PasswordAction};
 use tenure_control_model::{Change, ClusterId, ClusterState, Lock, Role, Write};
 use tenure_types::{Allowed, User};
 
-use crate::service::body::Field;
-use crate::service::{ApiError, Body, Call, Code, Decision, IF_MATCH, Reply, Request, Scope, Shape};
-use crate::settings::{PASSWORD, hash};
+use crate::service::{ApiError, Body, Call, Code, Decision, IF_MATCH, Reply, Request, Scope, Shape, formats};
+use crate::settings::hash;
 use crate::view::View;
 use crate::waits::{IRREVOCABLE, OnNode, rollout_with_users};
 use crate::workflow::{self, Progress, Run, Workflow};
@@ -30,21 +29,8 @@ pub(crate) const REQUEST: Request = Request {
     ..Request::change(Role::Admin, Scope::Tenant)
 };
 
-const FIELDS: &[Field] = &[
-    Field {
-        name: "action",
-        optional: false,
-        rule: "rotate, finish, abort or replace",
-        is_valid: |value| PasswordAction::deserialize(value).is_ok(),
-    },
-    Field {
-        optional: true,
-        ..PASSWORD
-    },
-];
-
 fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let requested: api::ChangePassword = call.read(FIELDS)?;
+    let requested: api::ChangePassword = call.read()?;
     let before = call.cluster(view)?;
     call.require_match(before.revision)?;
     if before.state != ClusterState::Active {
@@ -100,7 +86,7 @@ pub(crate) fn change(
         (PasswordAction::Rotate, Some(_), _) | (PasswordAction::Finish | PasswordAction::Abort, None, _) => {
             return Ok("the same passwords");
         }
-        (PasswordAction::Rotate | PasswordAction::Replace, None, _) => return invalid(PASSWORD.rule),
+        (PasswordAction::Rotate | PasswordAction::Replace, None, _) => return invalid(formats::PASSWORD),
         (PasswordAction::Finish | PasswordAction::Abort, Some(_), _) => return invalid("only with rotate and replace"),
     };
     user.passwords = Allowed::Only(passwords);

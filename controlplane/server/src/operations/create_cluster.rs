@@ -9,7 +9,7 @@ pub(super) mod streams;
 
 use std::collections::BTreeMap;
 
-use tenure_admin::{self as api, ClusterChange, Restore};
+use tenure_admin::{self as api, ClusterChange, Restore, reason};
 use tenure_control_model::{
     Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Expect, Lineage, Operation, OperationState,
     PLUGINS_OF_CLUSTER_MAX, Placed, PlacementRequest, Revision, Role, Shard, ShardId, SlotRange, StepState, Write,
@@ -22,7 +22,7 @@ pub(crate) use self::progress::CreateCluster;
 use self::restore::{Source, Tails};
 use crate::clients::port_taken;
 use crate::service::{
-    Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, Reply, Request, Scope, Shape, limit_reached, rules,
+    Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, Reply, Request, Scope, Shape, formats, limit_reached,
 };
 use crate::view::{View, new_id};
 use crate::{reader, settings, workflow};
@@ -42,7 +42,7 @@ pub(crate) const REQUEST: Request = Request {
         ),
     ],
     problems: &[507],
-    run: |call| Box::pin(async { create(call, body::read(call)?).await }),
+    run: |call| Box::pin(async { create(call, call.read()?).await }),
     ..Request::change(Role::Admin, Scope::Tenant)
 };
 
@@ -66,7 +66,7 @@ pub(super) async fn create(call: &Call, requested: api::CreateCluster) -> Result
     let blank = Cluster {
         id: ClusterId::new(new_id()),
         tenant: tenant.id,
-        name: rules::name(&requested.name)?,
+        name: formats::name(&requested.name)?,
         state: ClusterState::Creating,
         spec: ClusterSpec::default(),
         tags: BTreeMap::new(),
@@ -120,7 +120,7 @@ fn plan(call: &Call, view: &View, new: &New) -> Result<Decision, ApiError> {
         ..PlacementRequest::of(cluster)
     };
     let placed = place(&view.inventory(), &ask);
-    let placed = placed.map_err(|no_capacity| ApiError::new(Code::NoCapacity, no_capacity.to_string()))?;
+    let placed = placed.map_err(|no_capacity| ApiError::not_placed(&no_capacity, no_capacity.to_string()))?;
     let mut change = Change::from(Write::PutCluster(cluster.clone(), Expect::Absent));
     let shards = (1..).zip(plans).zip(&new.streams);
     let shards = shards.map(|((number, (slots, beginning)), stream)| (number, slots, beginning, *stream));
@@ -267,7 +267,7 @@ async fn plugins(
     source: Option<&Source>,
     cluster: &Cluster,
 ) -> Result<Vec<Attachment>, ApiError> {
-    let policy = requested.eviction_policy.as_deref();
+    let policy = requested.settings.eviction_policy.as_deref();
     let mut plugins = Vec::from_iter(settings::evicting_plugin(call, policy).await?);
     let inherits = requested.restore.as_ref().and_then(|restore| restore.plugins) != Some(false);
     for (name, version) in source.iter().filter(|_| inherits).flat_map(|source| &source.plugins) {
@@ -292,11 +292,14 @@ async fn plugins(
 
 fn name_taken(cluster: &Cluster) -> ApiError {
     let name = cluster.name.as_str();
-    let detail = match cluster.state {
-        ClusterState::Deleting => format!("the cluster {name:?} is still being deleted: wait until that is done"),
-        ClusterState::Creating | ClusterState::Active => {
-            format!("the tenant has a cluster {name:?} already: choose another name")
-        }
-    };
-    ApiError::new(Code::AlreadyExists, detail)
+    let taken = |detail| ApiError::new(Code::AlreadyExists, detail);
+    match cluster.state {
+        ClusterState::Deleting => taken(format!(
+            "the cluster {name:?} is still being deleted: wait until that is done"
+        ))
+        .because(reason::BEING_DELETED),
+        ClusterState::Creating | ClusterState::Active => taken(format!(
+            "the tenant has a cluster {name:?} already: choose another name"
+        )),
+    }
 }

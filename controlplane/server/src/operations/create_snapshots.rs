@@ -8,7 +8,6 @@ use tenure_admin::ClusterChange;
 use tenure_control_model::{Change, ClusterId, ClusterState, Lock, Role};
 use tenure_types::WallTime;
 
-use crate::service::body::read_nothing;
 use crate::service::{ApiError, Call, Decision, Reply, Request, Scope};
 use crate::snapshots::{Idle, final_failure, idle, lacking, next_begin, obstacle};
 use crate::view::View;
@@ -28,7 +27,7 @@ pub(crate) const REQUEST: Request = Request {
 };
 
 fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    read_nothing(&call.input.body)?;
+    call.read_nothing()?;
     let cluster = call.cluster(view)?;
     if cluster.state != ClusterState::Active {
         return Err(ApiError::not_active(cluster, "no snapshots can be made"));

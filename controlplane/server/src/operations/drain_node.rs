@@ -10,7 +10,7 @@
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
-use tenure_admin::{self as api, MoveKind};
+use tenure_admin::{self as api, MoveKind, reason};
 use tenure_control_model::{
     Change, ClusterId, Event, Lock, Node, NodePolicy, Replica, ReplicaState, Role, Shard, World, Write,
 };
@@ -19,8 +19,7 @@ use tenure_types::{NodeId, NodeRole};
 use super::WORKFLOWS;
 use crate::handover::{hand_over, is_handing_over, most_advanced};
 use crate::identity::revoke;
-use crate::moves::{self, PARALLEL, PARALLEL_DEFAULT, PARALLEL_MAX, PLANNED_MAX, Planner, Target};
-use crate::service::body::{Field, read_or_default};
+use crate::moves::{self, PARALLEL_DEFAULT, PARALLEL_MAX, PLANNED_MAX, Planner, Target};
 use crate::service::{Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, Reply, Request, Scope, Shape};
 use crate::show;
 use crate::text::data_node;
@@ -50,17 +49,7 @@ pub(crate) const DRAIN: Request = Request {
 };
 
 fn drain(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let flag = |name| Field {
-        name,
-        optional: true,
-        rule: "true or false",
-        is_valid: serde_json::Value::is_boolean,
-    };
-    let requested = read_or_default(
-        &call.input.body,
-        &[flag("keep_replicas"), flag("keep_clients"), PARALLEL],
-    )?;
-    start(call, view, &requested, std::convert::identity)
+    start(call, view, &call.read()?, std::convert::identity)
 }
 
 pub(crate) const REMOVE_NODE: Request = Request {
@@ -121,15 +110,17 @@ fn check_forwarders(view: &View, node: &Node) -> Result<(), ApiError> {
         return Ok(());
     }
     let name = data_node(node.id);
-    let detail = if is_only_host {
-        format!(
+    if is_only_host {
+        let detail = format!(
             "all URLs have the address {} of {name}, so its clients could not connect to another node",
             node.host
-        )
-    } else {
-        format!("{name} is the last node that forwards clients")
-    };
-    Err(ApiError::new(Code::LastForwarder, detail))
+        );
+        return Err(ApiError::new(Code::LastForwarder, detail).because(reason::HOST_OF_URLS));
+    }
+    Err(ApiError::new(
+        Code::LastForwarder,
+        format!("{name} is the last node that forwards clients"),
+    ))
 }
 
 pub(crate) const UNDRAIN: Request = Request {
@@ -351,7 +342,10 @@ impl<'v> Work<'v> {
                 };
                 let (path, name) = (view.path_of(shard), data_node(node));
                 let detail = format!("{path}{last} cannot leave {name}: {no_capacity}");
-                ApiError::new(Code::NoRoomToMove, detail)
+                ApiError {
+                    reason: is_last.then_some(reason::LAST_REPLICA),
+                    ..ApiError::new(Code::NoRoomToMove, detail)
+                }
             })?;
             Ok(moves::show(view, *kind, shard, node, to))
         };

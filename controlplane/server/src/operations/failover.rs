@@ -1,11 +1,10 @@
 //! Operation of a planned failover: checks the request, and chooses the next primary. `handover` has the workflow.
 
-use tenure_admin::{self as api, ClusterChange};
+use tenure_admin::{self as api, ClusterChange, reason};
 use tenure_control_model::{Change, Role, Shard};
 use tenure_types::NodeId;
 
 use crate::handover::{Failover, most_advanced};
-use crate::service::body::{Field, read_or_default};
 use crate::service::{ApiError, Body, Call, Code, Decision, IF_MATCH, Reply, Request, Scope, Shape};
 use crate::text::{data_node, data_node_of};
 use crate::view::View;
@@ -22,18 +21,11 @@ pub(crate) const REQUEST: Request = Request {
     ..Request::change(Role::Operator, Scope::Tenant)
 };
 
-const FIELDS: &[Field] = &[Field {
-    name: "to",
-    optional: true,
-    rule: "the name of a data node, such as data-2",
-    is_valid: |value| value.as_str().is_some_and(|name| data_node_of(name).is_some()),
-}];
-
 fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let requested: api::Failover = read_or_default(&call.input.body, FIELDS)?;
+    let requested: api::Failover = call.read()?;
     let (cluster, name) = (call.cluster(view)?, call.name("shard")?);
     let shard = view.shards_of(cluster.id).find(|shard| shard.name == name);
-    let shard = shard.ok_or_else(|| ApiError::not_found("shard", name))?;
+    let shard = shard.ok_or_else(|| ApiError::not_found("shard", name).because(reason::NO_SHARD))?;
     call.require_idle(view, cluster, "its shards cannot fail over")?;
     if view.is_asleep(shard) {
         let detail = format!("shard {name} is asleep, so it has no primary: any data command wakes it");

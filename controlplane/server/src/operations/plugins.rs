@@ -8,13 +8,12 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{
-    Attachment, Change, Cluster, Expect, Lock, NodeReport, Operation, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginVersion,
-    Role, World, Write,
+    Attachment, Change, Cluster, Expect, Lock, NodeReport, Operation, PLUGINS_OF_CLUSTER_MAX, Plugin, Role, World,
+    Write,
 };
 use tenure_control_store::Limit;
 use tenure_plugin_abi::Manifest;
 
-use crate::service::body::Field;
 use crate::service::{
     Answer, ApiError, Body, Call, Code, Decision, IF_MATCH, Reply, Request, Scope, Shape, limit_reached,
 };
@@ -40,15 +39,8 @@ pub(crate) const ATTACH: Request = Request {
     ..Request::change(Role::Admin, Scope::Tenant)
 };
 
-const FIELDS: &[Field] = &[Field {
-    name: "version",
-    optional: false,
-    rule: "the version of a plugin that was pushed or is built in, three numbers, such as 1.0.2",
-    is_valid: |value| value.as_str().is_some_and(|text| text.parse::<PluginVersion>().is_ok()),
-}];
-
 async fn attach(call: &Call) -> Result<Answer, ApiError> {
-    let requested: api::AttachPlugin = call.read(FIELDS)?;
+    let requested: api::AttachPlugin = call.read()?;
     match attach_version(call, &requested.version).await {
         // Another request has stored the built-in plugin, or has changed the plugins of the cluster.
         Err(error) if error.code == Code::Conflict => attach_version(call, &requested.version).await,

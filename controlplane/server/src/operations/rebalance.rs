@@ -11,8 +11,7 @@ use tenure_control_model::{Change, ClusterId, Lock, Role, Shard, ShardId, World,
 use tenure_types::NodeId;
 
 use crate::handover::{hand_over, is_handing_over};
-use crate::moves::{self, PARALLEL, PARALLEL_DEFAULT, PLANNED_MAX, Planner, Target};
-use crate::service::body::read_or_default;
+use crate::moves::{self, PARALLEL_DEFAULT, PLANNED_MAX, Planner, Target};
 use crate::service::{ApiError, Body, Call, DRY_RUN, Decision, Reply, Request, Scope, Shape};
 use crate::view::View;
 use crate::waits::{follows, is_still_hosted};
@@ -39,7 +38,7 @@ pub(crate) const REQUEST: Request = Request {
 };
 
 fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let requested: api::Rebalance = read_or_default(&call.input.body, &[PARALLEL])?;
+    let requested: api::Rebalance = call.read()?;
     if let Some((running, _)) = workflow::running::<Rebalance>(view).next() {
         return Err(ApiError::in_progress(running));
     }

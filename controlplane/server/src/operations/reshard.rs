@@ -80,7 +80,7 @@ pub(super) fn plan(
     let placed = place_at(&inventory, &request, &known_addresses(view, id, spec.shards)).map_err(|no_capacity| {
         if no_capacity.without_port > 0 {
             let detail = format!("the new shards need more ports: {no_capacity}");
-            return ApiError::new(Code::NoCapacity, detail);
+            return ApiError::not_placed(&no_capacity, detail);
         }
         let members = u64::from(spec.shards) * (u64::from(spec.replicas) + 1);
         let open = inventory.memory().filter(|memory| view.is_open(memory.node));

@@ -18,7 +18,6 @@ use tracing::error;
 use crate::identity::add_authority;
 use crate::observed::{is_recent, since};
 use crate::processes::CONTROL_PLANE_TIMEOUT;
-use crate::service::body::{Field, read_nothing};
 use crate::service::{Answer, ApiError, Body, Call, Code, Decision, Reply, Request, Scope, Shape};
 use crate::show;
 use crate::view::View;
@@ -48,7 +47,7 @@ pub(crate) const PREPARE: Request = Request {
 };
 
 fn prepare(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    read_nothing(&call.input.body)?;
+    call.read_nothing()?;
     let change = with_next(view, Purpose::Clients)?;
     let answer = Answer::ok(&show::authorities(&view.after(&change)))?;
     Ok(Decision::new(change, answer))
@@ -66,21 +65,6 @@ fn with_next(view: &View, purpose: Purpose) -> Result<Change, ApiError> {
     Ok(add_authority(&authority, purpose, Next, view.now).into())
 }
 
-const FIELDS: &[Field] = &[
-    Field {
-        name: "purpose",
-        optional: false,
-        rule: "nodes or clients",
-        is_valid: |value| value == "nodes" || value == "clients",
-    },
-    Field {
-        name: "skip_silent",
-        optional: true,
-        rule: "true or false",
-        is_valid: serde_json::Value::is_boolean,
-    },
-];
-
 pub(crate) const REQUEST: Request = Request {
     name: "rotate_authority",
     doc: "Replaces a certificate authority while everything serves.\n\n\
@@ -93,7 +77,7 @@ pub(crate) const REQUEST: Request = Request {
 };
 
 fn start(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let asked: api::RotateAuthority = call.read(FIELDS)?;
+    let asked: api::RotateAuthority = call.read()?;
     let purpose = match asked.purpose {
         api::Purpose::Nodes => Purpose::Nodes,
         api::Purpose::Clients if view.trusted(Purpose::Clients).count() > 1 => Purpose::Clients,

@@ -13,8 +13,10 @@
 mod checks;
 mod replicas;
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{
     Change, Cluster, ClusterId, ClusterState, Expect, Lock, Lowered, NodeReport, Operation, Plugin, Role, Shard, Write,
@@ -27,7 +29,6 @@ use super::plugins::{attaching, detaching};
 use super::reshard;
 use crate::certificates::completed_certificate;
 use crate::clients::port_taken;
-use crate::service::body::Field;
 use crate::service::{
     Answer, ApiError, Argument, Body, Call, Code, DRY_RUN, Decision, Form, IF_MATCH, Reply, Request, Scope, Shape,
 };
@@ -67,7 +68,7 @@ pub(crate) const PATCH: Request = Request {
           Settings that the body does not have stay as they are. A change that cannot work is refused as a whole. Tags and \
           deletion protection need no operation, and can be changed while one is in progress.",
     options: &[IF_MATCH, DRY_RUN, FORCE],
-    body: Body::Json(Shape::of::<api::UpdateCluster>()),
+    body: Body::Json(Shape::of::<api::ClusterSettings>()),
     replies: &[
         Reply::of::<ClusterChange>(202, "An operation has started, or is still in progress."),
         Reply::of::<ClusterChange>(
@@ -81,13 +82,16 @@ pub(crate) const PATCH: Request = Request {
 };
 
 async fn patch(call: &Call) -> Result<Answer, ApiError> {
-    let fixed = ["tls", "own_port"].map(|name| Field {
-        name,
-        optional: true,
-        rule: PART_OF_URL,
-        is_valid: |_| false,
-    });
-    let requested: api::UpdateCluster = call.read(&[settings::FIELDS, &fixed].concat())?;
+    let requested: api::ClusterSettings = call.read().map_err(|error| {
+        // Unknown in this body, but not mistyped.
+        let fixed = error
+            .errors
+            .iter()
+            .find(|error| ["/tls", "/own_port"].contains(&&*error.field));
+        fixed
+            .map(|fixed| ApiError::invalid_field(&fixed.field, PART_OF_URL))
+            .unwrap_or(error)
+    })?;
     // Looked up first, so that a wrong name of a cluster is reported as such.
     call.cluster(&call.view)?;
     let policy = Policy::of(call, requested.eviction_policy.as_deref()).await?;
@@ -108,7 +112,7 @@ pub(crate) const PUT: Request = Request {
 };
 
 async fn put(call: &Call) -> Result<Answer, ApiError> {
-    let requested = body::read(call)?;
+    let requested: api::CreateCluster = call.read()?;
     if requested.name != call.name("cluster")? {
         return Err(ApiError::invalid_field(
             "/name",
@@ -137,7 +141,7 @@ async fn put(call: &Call) -> Result<Answer, ApiError> {
         .as_ref()
         .is_some_and(|restore| restore.cluster.is_some());
     let default = (!inherits).then_some(ClusterSpec::default().eviction_policy.name());
-    let policy = Policy::of(call, requested.eviction_policy.as_deref().or(default)).await?;
+    let policy = Policy::of(call, requested.settings.eviction_policy.as_deref().or(default)).await?;
     let described = |view: &View, before: &Cluster| {
         if before.state == ClusterState::Creating && view.holder_of(&Lock::cluster(before.id)).is_none() {
             call.require_idle(view, before, "")?;
@@ -354,7 +358,7 @@ fn make_room(view: &View, change: &mut Change, after: &mut Cluster, old: &Cluste
     if after.spec.reserved_bytes() <= old.reserved_bytes() || replicas::too_large(&changed, after).is_empty() {
         return Ok(());
     }
-    let moves = replicas::moves(&changed, after).map_err(|detail| ApiError::new(Code::NoCapacity, detail))?;
+    let moves = replicas::moves(&changed, after)?;
     after.held_memory_bytes = Some(old.memory_bytes);
     after.revision = after.revision.next();
     change.writes.push(Write::cluster(after.clone()));
@@ -386,23 +390,28 @@ fn differences(before: &Cluster, after: &Cluster) -> String {
     let settings = |cluster: &Cluster| {
         let mut settings = serde_json::to_value(cluster.spec).unwrap_or_default();
         settings["archive_bytes_max"] = cluster.spec.archive_bytes().into();
-        settings["memory_bytes_min"] = cluster.spec.memory_bytes_min.unwrap_or(0).into();
-        settings["memory_bytes_max"] = cluster.spec.memory_bytes_max.unwrap_or(0).into();
-        settings["sleep_after_seconds"] = cluster.spec.sleep_after_seconds.unwrap_or(0).into();
-        settings["reader"] = cluster.spec.reader.into();
-        settings["reader_port"] = cluster.spec.reader_port.unwrap_or(0).into();
         settings["deletion_protection"] = cluster.is_protected.into();
         settings
     };
     let (old, new) = (settings(before), settings(after));
-    let text = |value: &Value| value.to_string().replace('"', "");
-    let changed = new
-        .as_object()
+    // A setting that is off is absent.
+    let text = |value: &Value, other: &Value| match (value, other) {
+        (Value::Null, Value::Bool(_)) => "false".to_owned(),
+        (Value::Null, Value::Number(_)) => "0".to_owned(),
+        _ => value.to_string().replace('"', ""),
+    };
+    let names = BTreeSet::from_iter(
+        [&old, &new]
+            .into_iter()
+            .filter_map(Value::as_object)
+            .flat_map(Map::keys),
+    );
+    let changed = names
         .into_iter()
-        .flatten()
-        .filter(|(name, value)| old[name] != **value);
+        .map(|name| (name, &old[name], &new[name]))
+        .filter(|(_, old, new)| old != new);
     let mut all =
-        Vec::from_iter(changed.map(|(name, value)| format!("{name} from {} to {}", text(&old[name]), text(value))));
+        Vec::from_iter(changed.map(|(name, old, new)| format!("{name} from {} to {}", text(old, new), text(new, old))));
     all.extend((before.tags != after.tags).then(|| "its tags".to_owned()));
     all.extend((before.users != after.users).then(|| "its password".to_owned()));
     if all.is_empty() {
@@ -515,7 +524,7 @@ impl UpdateCluster {
         // The target of a move may have been lost.
         let begun = match replicas::moves(view, cluster) {
             Ok(moves) => Vec::from_iter(moves.into_iter().flat_map(|planned| planned.begin(view, GROWN))),
-            Err(obstacle) => return Progress::At(MOVE, obstacle),
+            Err(obstacle) => return Progress::At(MOVE, obstacle.detail),
         };
         let starting = (!begun.is_empty()).then(|| "starting".to_owned());
         begun.into_iter().for_each(|write| run.write(write));

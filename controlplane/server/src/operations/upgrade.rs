@@ -18,7 +18,6 @@ use tenure_control_model::{Change, ClusterId, Expect, Lock, Node, NodePolicy, Pr
 use tenure_types::{NodeId, NodeName, NodeRole, WallTime};
 
 use super::drain_node::DrainNode;
-use crate::service::body::{Field, read_or_default};
 use crate::service::{Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, Reply, Request, Scope, Shape};
 use crate::show;
 use crate::status::problems;
@@ -31,24 +30,6 @@ const SETTLE: Duration = Duration::from_secs(3);
 
 /// Time in which a stopped process has to report again, and in which a problem has to pass.
 const PATIENCE: Duration = Duration::from_secs(60);
-
-const FIELDS: &[Field] = &[
-    Field {
-        name: "all",
-        optional: true,
-        rule: "true or false",
-        is_valid: serde_json::Value::is_boolean,
-    },
-    Field {
-        name: "ignore",
-        optional: true,
-        rule: "a list of at most 32 reasons of findings",
-        is_valid: |value| {
-            let reasons = value.as_array();
-            reasons.is_some_and(|all| all.len() <= 32 && all.iter().all(serde_json::Value::is_string))
-        },
-    },
-];
 
 pub(crate) const REQUEST: Request = Request {
     name: "upgrade",
@@ -69,7 +50,7 @@ fn start(call: &Call, view: &View) -> Result<Decision, ApiError> {
     if let Some((running, _)) = workflow::running::<Upgrade>(view).next() {
         return Err(ApiError::in_progress(running));
     }
-    let upgrade = Upgrade::plan(view, read_or_default(&call.input.body, FIELDS)?)?;
+    let upgrade = Upgrade::plan(view, call.read()?)?;
     // A new version may change the database. Only this process knows of its backups.
     if let Some(problem) = call
         .service

@@ -11,7 +11,6 @@ use tenure_control_model::{Change, ClusterId, Expect, Lock, Role, World, Write};
 use tenure_log::{Chain, Description, Log, TailBatch, TailError};
 use tenure_types::{Lsn, StreamId};
 
-use crate::service::body::read_nothing;
 use crate::service::{Answer, ApiError, Call, Decision, Reply, Request, Scope};
 use crate::show;
 use crate::view::View;
@@ -41,7 +40,7 @@ pub(crate) const REQUEST: Request = Request {
 };
 
 fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    read_nothing(&call.input.body)?;
+    call.read_nothing()?;
     let operation = workflow::new(view, None, &VerifyLog {});
     let answer = Answer::json(202, &show::operation(view, &operation))?;
     Ok(Decision::new(Write::PutOperation(operation, Expect::Absent), answer))

@@ -5,10 +5,9 @@ use tenure_admin::{self as api, CreateApiKey, NewApiKey, WhoAmI};
 use tenure_control_model::{ApiKey, ApiKeyId, Expect, Role, TenantKey, Write};
 use tenure_types::WallTime;
 
-use crate::service::body::{Field, is_whole};
 use crate::service::sign_in::new_link;
 use crate::service::{
-    Answer, ApiError, Body, Call, Code, Decision, PAGED, Paging, Reply, Request, Scope, Shape, Token, rules,
+    Answer, ApiError, Body, Call, Code, Decision, PAGED, Paging, Reply, Request, Scope, Shape, Token,
 };
 use crate::show;
 use crate::text::time;
@@ -17,22 +16,6 @@ use crate::view::{View, new_id};
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 /// Maximum number of valid keys per tenant.
 const LIVE_KEYS_MAX: u64 = 100;
-
-const FIELDS: &[Field] = &[
-    rules::NAME_FIELD,
-    Field {
-        name: "role",
-        optional: false,
-        rule: "owner, admin, operator, viewer or metrics, and not above the caller's own",
-        is_valid: |value| Role::ALL.iter().any(|role| value == role.name()),
-    },
-    Field {
-        name: "expires_in_days",
-        optional: true,
-        rule: "a whole number from 1 to 3650; if absent, the key never expires",
-        is_valid: |value| is_whole(value, 1..=3650),
-    },
-];
 
 pub(crate) const CREATE: Request = Request {
     name: "create_api_key",
@@ -51,7 +34,7 @@ pub(crate) const CREATE_OF_PLATFORM: Request = Request {
 };
 
 async fn create(call: &Call) -> Result<Answer, ApiError> {
-    let asked: CreateApiKey = call.read(FIELDS)?;
+    let asked: CreateApiKey = call.read()?;
     let (role, now) = (show::role(asked.role), call.view.now);
     permit_key_of(&call.key, role)?;
     // Concurrent requests may exceed the limit by a few, which is harmless.

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use serde_json::Value;
-use tenure_admin::{Replies, RunCommands, Word};
+use tenure_admin::{Replies, RunCommands, Word, reason};
 use tenure_control_model::{Cluster, Role};
 use tenure_identity::{Certificate, client_config};
 use tokio::net::TcpStream;
@@ -18,7 +17,6 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use self::resp::Connection;
-use crate::service::body::{Field, is_whole};
 use crate::service::rate::{Caller, too_many};
 use crate::service::{Answer, ApiError, Body, Call, Code, Reply, Request, Scope, Shape};
 use crate::show;
@@ -28,47 +26,6 @@ use crate::view::View;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of connections for one tenant.
 const CONNECTIONS_OF_TENANT_MAX: usize = 4;
-const COMMANDS_MAX: usize = 500;
-
-const FIELDS: &[Field] = &[
-    Field {
-        name: "user",
-        optional: true,
-        rule: "the name of a user of the cluster",
-        is_valid: |value| value.as_str().is_some_and(|name| (1..=256).contains(&name.len())),
-    },
-    Field {
-        name: "password",
-        optional: false,
-        rule: "the password of that user",
-        is_valid: Value::is_string,
-    },
-    Field {
-        name: "shard",
-        optional: true,
-        rule: "the name of a shard, such as 0001",
-        is_valid: Value::is_string,
-    },
-    Field {
-        name: "database",
-        optional: true,
-        rule: "a whole number from 0 to 15",
-        is_valid: |value| is_whole(value, 0..=15),
-    },
-    Field {
-        name: "commands",
-        optional: false,
-        rule: COMMANDS_RULE,
-        is_valid: |value| {
-            let is_command = |command: &Value| command.as_array().is_some_and(|words| !words.is_empty());
-            let are_commands = |all: &Vec<Value>| (1..=COMMANDS_MAX).contains(&all.len()) && all.iter().all(is_command);
-            value.as_array().is_some_and(are_commands)
-        },
-    },
-];
-
-const COMMANDS_RULE: &str =
-    "1 to 500 lists of words, such as [[\"GET\", \"key\"]]; a word is a string, or {\"base64\": \"…\"}";
 
 pub(crate) const RUN: Request = Request {
     name: "run_commands",
@@ -86,7 +43,7 @@ pub(crate) const RUN: Request = Request {
 async fn run(call: &Call) -> Result<Answer, ApiError> {
     let (view, service) = (&call.view, &call.service);
     let cluster = call.cluster(view)?;
-    let asked: RunCommands = call.read(FIELDS)?;
+    let asked: RunCommands = call.read()?;
     let commands = commands_of(call, &asked)?;
     let address = primary(view, cluster, asked.shard.as_deref())?;
     let busy = || too_many(Duration::ZERO, "other commands are still running");
@@ -119,9 +76,10 @@ fn commands_of(call: &Call, asked: &RunCommands) -> Result<Vec<Vec<Vec<u8>>>, Ap
     let commands: Option<Vec<Vec<_>>> = asked
         .commands
         .iter()
-        .map(|words| words.iter().map(bytes).collect())
+        .map(|words| words.first().and_then(|_| words.iter().map(bytes).collect()))
         .collect();
-    let commands = commands.ok_or_else(|| ApiError::invalid_field("/commands", COMMANDS_RULE))?;
+    let rule = "lists of words, such as [[\"GET\", \"key\"]]; a word is a string, or {\"base64\": \"…\"}";
+    let commands = commands.ok_or_else(|| ApiError::invalid_field("/commands", rule))?;
     let mut names = commands.iter().filter_map(|words| words.first());
     if let Some(name) = names.find(|name| (call.service.shared.waits)(name)) {
         let name = String::from_utf8_lossy(name).to_uppercase();
@@ -136,7 +94,8 @@ fn primary(view: &View, cluster: &Cluster, name: Option<&str>) -> Result<String,
     let shard = view
         .shards_of(cluster.id)
         .find(|shard| name.is_none_or(|name| shard.name == name));
-    let shard = shard.ok_or_else(|| ApiError::not_found("shard", name.unwrap_or_default()))?;
+    let shard =
+        shard.ok_or_else(|| ApiError::not_found("shard", name.unwrap_or_default()).because(reason::NO_SHARD))?;
     let owner = view.owned(shard).map(|(_, owner)| owner.node);
     let primary = view.replicas_of(shard.id).find(|replica| Some(replica.node) == owner);
     let address = primary.and_then(|primary| {

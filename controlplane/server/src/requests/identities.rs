@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use tenure_admin::{self as api, CreateJoinToken, NewJoinToken};
+use tenure_admin::{self as api, CreateJoinToken, NewJoinToken, reason};
 use tenure_control_model::{
     AuthorityState, Change, Expect, Identity, JoinToken, JoinTokenId, Purpose, Revision, Role, Write,
 };
@@ -11,7 +11,6 @@ use tenure_identity::Fingerprint;
 use tenure_types::{NodeName, NodeRole, WallTime};
 
 use crate::identity::revoke;
-use crate::service::body::{Field, is_whole, read_or_default};
 use crate::service::{Answer, ApiError, Body, Call, Code, Decision, PAGED, Paging, Reply, Request, Scope, Shape};
 use crate::show;
 use crate::view::{View, new_id};
@@ -20,26 +19,6 @@ use crate::view::{View, new_id};
 const VALID_TOKENS_MAX: usize = 100;
 
 const EXPIRES_IN_SECONDS_DEFAULT: u64 = 3600;
-
-const FIELDS: &[Field] = &[
-    Field {
-        name: "roles",
-        optional: true,
-        rule: "a list with 1 to 3 of log, data and snapshot",
-        is_valid: |value| {
-            let is_role = |role: &serde_json::Value| NodeRole::ALL.iter().any(|known| role == known.name());
-            value
-                .as_array()
-                .is_some_and(|roles| (1..=3).contains(&roles.len()) && roles.iter().all(is_role))
-        },
-    },
-    Field {
-        name: "expires_in_seconds",
-        optional: true,
-        rule: "at most ten years, or 0 for a token that works until it is revoked",
-        is_valid: |value| is_whole(value, 0..=315_360_000),
-    },
-];
 
 pub(crate) const CREATE_TOKEN: Request = Request {
     name: "create_join_token",
@@ -53,7 +32,7 @@ pub(crate) const CREATE_TOKEN: Request = Request {
 };
 
 fn create_token(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let asked: CreateJoinToken = read_or_default(&call.input.body, FIELDS)?;
+    let asked: CreateJoinToken = call.read()?;
     let seconds = asked.expires_in_seconds.unwrap_or(EXPIRES_IN_SECONDS_DEFAULT);
     let expires_at =
         (seconds > 0).then(|| WallTime::from_unix_millis(view.now.as_unix_millis().saturating_add(seconds * 1000)));
@@ -172,7 +151,8 @@ fn revoke_certificate(call: &Call, view: &View) -> Result<Decision, ApiError> {
         .parse()
         .ok()
         .filter(|name: &NodeName| view.identities_of(*name).next().is_some() || view.serving(name.role).contains(name));
-    let name = name.ok_or_else(|| ApiError::not_found("node with a certificate", text))?;
+    let name =
+        name.ok_or_else(|| ApiError::not_found("node with a certificate", text).because(reason::NO_CERTIFICATE))?;
     let writes = revoke(view, name);
     Ok(Decision::new(Change { writes }, Answer::no_content()))
 }

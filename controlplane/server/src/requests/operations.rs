@@ -7,7 +7,6 @@ use tenure_control_model::{Operation, OperationId, Role};
 
 use super::records::TENANT;
 use crate::operations::WORKFLOWS;
-use crate::service::body::read_nothing;
 use crate::service::concurrency::WAITING_PER_CALLER_MAX;
 use crate::service::rate::{Caller, too_many};
 use crate::service::{
@@ -86,7 +85,7 @@ pub(crate) const CANCEL: Request = Request {
 };
 
 async fn cancel(call: &Call) -> Result<Answer, ApiError> {
-    read_nothing(&call.input.body)?;
+    call.read_nothing()?;
     let id = find(call).await?.id;
     let plan = |view: &View| {
         let operation = view.operation(id).ok_or_else(ApiError::conflict)?;

@@ -2,17 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
 use tenure_admin::{self as api, FreePorts, FreedPorts};
 use tenure_control_model::{Change, Event, RestingPort, Role, Write};
 use tenure_types::{Address, Host};
 
 use super::records::TENANT;
 use crate::observed::since;
-use crate::service::body::{Field, is_whole};
 use crate::service::{
     Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, PAGE_SIZE, PAGE_TOKEN, Paging, Reply, Request, Scope, Shape,
-    rules,
 };
 use crate::text::time;
 use crate::view::View;
@@ -47,28 +44,8 @@ pub(crate) const FREE: Request = Request {
     ..Request::change(Role::Admin, Scope::Platform)
 };
 
-const FIELDS: &[Field] = &[
-    Field {
-        name: "tenant",
-        optional: true,
-        ..rules::NAME_FIELD
-    },
-    Field {
-        name: "port",
-        optional: true,
-        rule: "a whole number from 1 to 65535",
-        is_valid: |value| is_whole(value, 1..=65_535),
-    },
-    Field {
-        name: "older_than_seconds",
-        optional: true,
-        rule: "a whole number from 0",
-        is_valid: Value::is_u64,
-    },
-];
-
 fn free(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let asked: FreePorts = call.read(FIELDS)?;
+    let asked: FreePorts = call.read()?;
     if asked == FreePorts::default() {
         let detail = "name the ports by tenant, port or older_than_seconds. With 0 seconds all are freed";
         return Err(ApiError::new(Code::Invalid, detail));

@@ -3,16 +3,14 @@
 use std::io;
 use std::time::Duration;
 
-use serde_json::Value;
-use tenure_admin::{self as api, CreateTenant, UpdateTenant};
+use tenure_admin::{self as api, CreateTenant, UpdateTenant, reason};
 use tenure_control_model::{Change, Event, Expect, Name, Revision, Role, Tenant, TenantKey, Write, quota_use};
 use tenure_control_store::Counter;
 use tenure_types::{Quota, TenantCode, TenantId};
 use tokio::time::timeout;
 
-use crate::service::body::{Field, is_whole};
 use crate::service::{
-    Answer, ApiError, Body, Call, Code, Decision, IF_MATCH, PAGED, Paging, Reply, Request, Scope, Shape, rules,
+    Answer, ApiError, Body, Call, Code, Decision, IF_MATCH, PAGED, Paging, Reply, Request, Scope, Shape, formats,
 };
 use crate::show;
 use crate::view::{View, new_id};
@@ -57,7 +55,7 @@ pub(crate) const CREATE: Request = Request {
 };
 
 async fn create(call: &Call) -> Result<Answer, ApiError> {
-    let CreateTenant { name } = call.read(&[rules::NAME_FIELD])?;
+    let CreateTenant { name } = call.read()?;
     let check_name = |view: &View| {
         let mut owners = view.resting_ports.iter().filter_map(|row| row.owner.as_ref());
         let detail = if view.tenant_named(&name).is_some() {
@@ -76,7 +74,7 @@ async fn create(call: &Call) -> Result<Answer, ApiError> {
     check_name(&call.view)?;
     let tenant = Tenant {
         id: TenantKey::new(new_id()),
-        name: rules::name(&name)?,
+        name: formats::name(&name)?,
         number: TenantId::new(call.store().allocate(Counter::Tenant, 1).await?),
         spec: call.service.shared.options.new_tenants,
         crashes: Vec::new(),
@@ -104,48 +102,8 @@ pub(crate) const UPDATE: Request = Request {
     ..Request::change(Role::Admin, Scope::Platform)
 };
 
-const FIELDS: &[Field] = &[
-    switch(TenantCode::Scripts),
-    switch(TenantCode::Plugins),
-    quota(Quota::Clusters),
-    quota(Quota::Replicas),
-    quota(Quota::Memory),
-    quota(Quota::Connections),
-    quota(Quota::Requests),
-    quota(Quota::LogBytes),
-    quota(Quota::StoredBytes),
-    quota(Quota::Plugins),
-    quota(Quota::Ports),
-];
-
-const fn quota(quota: Quota) -> Field {
-    let (rule, is_valid): (_, fn(&Value) -> bool) = match quota.is_bytes() {
-        true => ("from 1 KiB to 1 PiB, a whole number of bytes", |value| {
-            is_whole(value, Quota::BYTES)
-        }),
-        false => ("a whole number from 1 to 1000000000", |value| {
-            is_whole(value, Quota::NUMBERS)
-        }),
-    };
-    Field {
-        name: quota.name(),
-        optional: true,
-        rule,
-        is_valid,
-    }
-}
-
-const fn switch(code: TenantCode) -> Field {
-    Field {
-        name: code.name(),
-        optional: true,
-        rule: "true or false",
-        is_valid: Value::is_boolean,
-    }
-}
-
 fn update(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let mut requested: UpdateTenant = call.read(FIELDS)?;
+    let mut requested: UpdateTenant = call.read()?;
     let before = call.tenant(view)?;
     call.require_match(before.revision)?;
     let (mut after, mut change) = (before.clone(), Change::default());
@@ -177,7 +135,7 @@ fn update(call: &Call, view: &View) -> Result<Decision, ApiError> {
         };
         if quota == Quota::StoredBytes && max < current.used.min(current.max) {
             let detail = format!("{current}: a quota of {} would remove backups", quota.text(max));
-            return Err(ApiError::new(Code::InUse, detail));
+            return Err(ApiError::new(Code::InUse, detail).because(reason::QUOTA_BELOW_USE));
         }
         // Also if it has this value: `ports_max` then no longer follows `replicas_max`.
         *after.spec.quota_mut(quota) = max;

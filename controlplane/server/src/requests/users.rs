@@ -9,35 +9,28 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{Fuse, FusedFuture};
-use serde::Deserialize;
-use serde_json::Value;
-use tenure_admin::{self as api, CreateUser, PasswordAction, UpdateUser};
+use tenure_admin::{self as api, CreateUser, PasswordAction, UpdateUser, reason};
 use tenure_control_model::{Change, Cluster, ClusterState, Role, Write};
-use tenure_identity::Certificate;
 use tenure_types::{Allowed, ClientCertificates, NodeId, Selector, User, WallTime};
 use tokio::time::{Instant, timeout};
 
 use crate::bulletin::{outlast_leases, silent_hosts};
 use crate::desired;
 use crate::operations::change_password;
-use crate::service::body::Field;
 use crate::service::concurrency::WAITING_PER_CALLER_MAX;
+use crate::service::formats::USER_BYTES_MAX;
 use crate::service::rate::Caller;
 use crate::service::{
     Answer, ApiError, Body, Call, Code, Decision, PAGED, Paging, Reply, Request, Scope, Shape, truncated,
 };
-use crate::settings::{PASSWORD, hash};
+use crate::settings::hash;
 use crate::show;
 use crate::text::{data_node, time_of};
 use crate::view::View;
 
-/// Maximum size of the rules of a user, in bytes, and their maximum number. Both bound the time to check a key. Both are below the limits of
-/// one change, so that ACL SETUSER and the API accept what they have shown.
-const USER_BYTES_MAX: usize = 48 << 10;
+/// Maximum number of rules of a user. Like [`USER_BYTES_MAX`], it bounds the time to check a key, and is below the limit of one change, so
+/// that ACL SETUSER and the API accept what they have shown.
 const USER_RULES_MAX: usize = 2000;
-
-/// Maximum size of the authorities of a cluster, in bytes.
-const AUTHORITIES_BYTES_MAX: usize = 16 << 10;
 
 /// Maximum size of the users and authorities of all clusters of a tenant as JSON, in bytes: about 1500 users.
 const TENANT_BYTES_MAX: usize = 512 << 10;
@@ -91,38 +84,8 @@ pub(crate) const CREATE: Request = Request {
     ..CHANGE
 };
 
-const NAME: Field = Field {
-    name: "name",
-    optional: false,
-    rule: "1 to 256 bytes without spaces and control characters, and not . or ..",
-    is_valid: |value| value.as_str().is_some_and(User::is_name),
-};
-
-const RULES: Field = Field {
-    name: "rules",
-    optional: true,
-    rule: "at most 49152 bytes of rules of ACL SETUSER, separated by spaces, such as ~cache:* +@read",
-    is_valid: |value| value.as_str().is_some_and(|rules| rules.len() <= USER_BYTES_MAX),
-};
-
-const NEW_PASSWORD: Field = Field {
-    optional: true,
-    ..PASSWORD
-};
-
-const EXPIRY: Field = Field {
-    name: "expires_at",
-    optional: true,
-    rule: "a time in RFC 3339, such as 2027-01-31T12:00:00Z, or never",
-    is_valid: |value| {
-        value
-            .as_str()
-            .is_some_and(|text| text == "never" || time_of(text).is_some())
-    },
-};
-
 fn create(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let requested: CreateUser = call.read(&[NAME, RULES, NEW_PASSWORD, EXPIRY])?;
+    let requested: CreateUser = call.read()?;
     let before = call.cluster(view)?;
     if before.user(&requested.name).is_some() {
         let detail = format!(
@@ -161,30 +124,8 @@ pub(crate) const UPDATE: Request = Request {
     ..CHANGE
 };
 
-const UPDATE_FIELDS: &[Field] = &[
-    RULES,
-    Field {
-        name: "add_rules",
-        ..RULES
-    },
-    Field {
-        name: "enabled",
-        optional: true,
-        rule: "true or false",
-        is_valid: Value::is_boolean,
-    },
-    NEW_PASSWORD,
-    Field {
-        name: "password_action",
-        optional: true,
-        rule: "rotate, finish, abort or replace",
-        is_valid: |value| PasswordAction::deserialize(value).is_ok(),
-    },
-    EXPIRY,
-];
-
 fn update(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let requested: UpdateUser = call.read(UPDATE_FIELDS)?;
+    let requested: UpdateUser = call.read()?;
     let before = call.cluster(view)?;
     let mut user = named(call, before)?.clone();
     if requested.rules.is_some() {
@@ -226,29 +167,8 @@ pub(crate) const PUT_CERTIFICATES: Request = Request {
     ..CHANGE
 };
 
-const CERTIFICATE_FIELDS: &[Field] = &[
-    Field {
-        name: "authorities_pem",
-        optional: false,
-        rule: "1 to 8 certificates of authorities in PEM format with at most 16384 bytes, and no private key",
-        is_valid: |value| {
-            let pem = value
-                .as_str()
-                .filter(|pem| pem.len() <= AUTHORITIES_BYTES_MAX && !pem.contains("PRIVATE KEY"));
-            let all = pem.and_then(|pem| Certificate::all_in(pem).ok()).unwrap_or_default();
-            (1..=8).contains(&all.len()) && all.iter().all(|certificate| certificate.is_authority)
-        },
-    },
-    Field {
-        name: "required",
-        optional: true,
-        rule: "true or false",
-        is_valid: Value::is_boolean,
-    },
-];
-
 fn put_certificates(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let requested: ClientCertificates = call.read(CERTIFICATE_FIELDS)?;
+    let requested: ClientCertificates = call.read()?;
     let before = call.cluster(view)?;
     if !before.spec.tls {
         return Err(ApiError::invalid_field(
@@ -289,7 +209,7 @@ pub(crate) fn put(cluster: &mut Cluster, user: User) {
 /// Deletes the user with this name, if there is one.
 pub(crate) fn delete(cluster: &mut Cluster, name: &str) -> Result<(), ApiError> {
     if name == User::DEFAULT {
-        return Err(ApiError::new(Code::Invalid, "The 'default' user cannot be removed"));
+        return Err(ApiError::new(Code::Invalid, "The 'default' user cannot be removed").because(reason::DEFAULT_USER));
     }
     cluster.users.retain(|user| user.name != name);
     Ok(())

@@ -16,9 +16,8 @@ use tenure_console::{FILES, INDEX};
 use super::Rest;
 use super::gate::{BODY_TIME_MAX, read_body, source_of};
 use super::serve::IsPlain;
-use crate::service::body::{self, Field};
 use crate::service::sign_in::{SESSION_LIFETIME, Session};
-use crate::service::{ApiError, Body, Code};
+use crate::service::{ApiError, Body, Code, Shape, body};
 
 /// Header with the second secret of a session.
 const SESSION_HEADER: &str = "x-tenure-session";
@@ -84,19 +83,13 @@ async fn file(uri: Uri, headers: HeaderMap) -> Result<Response, ApiError> {
 }
 
 async fn sign_in(State(rest): State<Rest>, request: Request) -> Result<Response, ApiError> {
-    #[derive(Deserialize)]
+    #[derive(Deserialize, utoipa::ToSchema)]
     struct SignIn {
         link: String,
     }
-    const LINK: Field = Field {
-        name: "link",
-        optional: false,
-        rule: "the secret of a link",
-        is_valid: serde_json::Value::is_string,
-    };
     let (parts, body) = request.into_parts();
     let body = read_body(&parts.headers, Body::Empty, body, BODY_TIME_MAX).await?;
-    let SignIn { link } = body::read(&body, &[LINK])?;
+    let SignIn { link } = body::read(&body, Body::Json(Shape::of::<SignIn>()))?;
     let session = rest.service.sign_in(&link, source_of(&parts)).await?;
     let cookie = set_cookie(&parts, &session, SESSION_LIFETIME.as_secs());
     Ok((cookie, Json(json!({ "header": session.header }))).into_response())

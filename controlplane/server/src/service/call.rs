@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use sha2::{Digest, Sha256};
+use tenure_admin::reason;
 use tenure_control_model::{
     ApiKey, Change, Cluster, ClusterState, Lock, Node, Plugin, PluginId, Revision, Tenant, TenantKey, World, Write,
 };
@@ -12,8 +13,7 @@ use tenure_plugin_abi::{Kind, Manifest};
 use tracing::error;
 
 use super::auth::visible_tenant;
-use super::body::{self, Field};
-use super::{ApiError, Code, IF_MATCH, IdempotencyKey, Request, Service};
+use super::{ApiError, Code, IF_MATCH, IdempotencyKey, Request, Service, body};
 use crate::built_in::BuiltInPlugin;
 use crate::text::{data_node_of, etag};
 use crate::view::{View, new_id};
@@ -58,9 +58,14 @@ impl Call {
         self.get(name).ok_or_else(ApiError::internal)
     }
 
-    /// Parses the body.
-    pub(crate) fn read<T: DeserializeOwned>(&self, fields: &[Field]) -> Result<T, ApiError> {
-        body::read(&self.input.body, fields)
+    /// Parses the body, and checks it against the schema that the request declares.
+    pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        body::read(&self.input.body, self.request.body)
+    }
+
+    /// Checks that the body of a request that takes none is empty or `{}`.
+    pub(crate) fn read_nothing(&self) -> Result<(), ApiError> {
+        self.read::<IgnoredAny>().map(drop)
     }
 
     /// Returns the current row of the tenant that the request names.
@@ -90,7 +95,7 @@ impl Call {
     pub(crate) fn node<'w>(&self, world: &'w World) -> Result<&'w Node, ApiError> {
         let name = self.name("name")?;
         let node = data_node_of(name).and_then(|id| world.node(id));
-        node.ok_or_else(|| ApiError::not_found("data node", name))
+        node.ok_or_else(|| ApiError::not_found("data node", name).because(reason::NO_DATA_NODE))
     }
 
     /// Returns a version of the tenant's plugin.

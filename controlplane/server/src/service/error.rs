@@ -1,8 +1,8 @@
 //! Errors of requests.
 //! Every response with a status of 400 or more has one of the codes below. `ops/docs/reference/api-errors.md` explains each.
 
-use tenure_admin::{FieldError, Problem};
-use tenure_control_model::{Ahead, Cluster, Operation};
+use tenure_admin::{FieldError, Problem, reason};
+use tenure_control_model::{Ahead, Cluster, NoCapacity, Operation};
 use tenure_control_store::{Limit, StoreError};
 use tenure_types::{Quota, QuotaUse};
 use tracing::error;
@@ -109,6 +109,8 @@ pub(crate) struct ApiError {
     pub(crate) code: Code,
     /// Cause of the error in this request, and what to do about it.
     pub(crate) detail: String,
+    /// One of [`reason`], if the code alone doesn't say what to do.
+    pub(crate) reason: Option<&'static str>,
     /// Invalid fields.
     pub(crate) errors: Vec<FieldError>,
     /// Seconds after which the same request may succeed.
@@ -123,9 +125,25 @@ impl ApiError {
         Self {
             code,
             detail: detail.into(),
+            reason: None,
             errors: Vec::new(),
             retry_after: code.retry_after(),
             operation: None,
+        }
+    }
+
+    /// Returns the error with one of [`reason`].
+    pub(crate) fn because(self, reason: &'static str) -> Self {
+        let reason = Some(reason);
+        Self { reason, ..self }
+    }
+
+    /// Returns the error for replicas that no node has room for.
+    pub(crate) fn not_placed(cause: &NoCapacity, detail: String) -> Self {
+        let reason = (cause.without_port > 0).then_some(reason::NO_PORT);
+        Self {
+            reason,
+            ..Self::new(Code::NoCapacity, detail)
         }
     }
 
@@ -185,7 +203,7 @@ impl ApiError {
             "every port for clients is taken: delete a cluster, or ask the operator to add ports to [clients] ports in the \
              configuration of the control plane{free}"
         );
-        Self::new(Code::NoCapacity, detail)
+        Self::new(Code::NoCapacity, detail).because(reason::NO_PORT)
     }
 
     /// Returns an internal error. The server's log has the cause under the request's id.
@@ -225,6 +243,7 @@ impl ApiError {
             detail: self.detail,
             instance,
             code: self.code.text().to_owned(),
+            reason: self.reason.map(str::to_owned),
             errors: self.errors,
             retry_after: self.retry_after,
             operation: self.operation,

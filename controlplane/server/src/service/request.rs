@@ -4,7 +4,7 @@
 use futures::future::BoxFuture;
 use tenure_admin::List;
 use tenure_control_model::{ApiKey, Role};
-use utoipa::openapi::{RefOr, Schema};
+use utoipa::openapi::{ObjectBuilder, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
 use super::{Answer, ApiError, Call, Code};
@@ -181,7 +181,7 @@ impl Shape {
     pub(crate) const fn of<T: ToSchema>() -> Self {
         Self(|schemas| {
             T::schemas(schemas);
-            named(schemas, T::name().into_owned(), T::schema())
+            named(schemas, T::name().into_owned(), flat(T::schema()))
         })
     }
 
@@ -192,6 +192,22 @@ impl Shape {
                 .into()
         })
     }
+}
+
+/// Merges the parts of a type with a flattened field, which must be `inline`. As `allOf`, a part that refuses unknown fields would refuse those of the other.
+fn flat(schema: RefOr<Schema>) -> RefOr<Schema> {
+    let RefOr::T(Schema::AllOf(all)) = schema else {
+        return schema;
+    };
+    let mut merged = ObjectBuilder::new().description(all.description).build();
+    for part in all.items.into_iter().map(flat) {
+        if let RefOr::T(Schema::Object(part)) = part {
+            merged.properties.extend(part.properties);
+            merged.required.extend(part.required);
+            merged.additional_properties = merged.additional_properties.or(part.additional_properties);
+        }
+    }
+    merged.into()
 }
 
 fn named(schemas: &mut Schemas, name: String, schema: RefOr<Schema>) -> RefOr<Schema> {

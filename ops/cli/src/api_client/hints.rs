@@ -1,8 +1,8 @@
 //! Converts errors of calls to failures of a command: exit code, message and hint.
-//! Every problem gets an exit code by its HTTP status, and a hint by its code or status, also if the code is unknown.
+//! Every problem gets an exit code by its HTTP status, and a hint by its reason, code or status, also if these are unknown. Its text decides nothing.
 
 use anyhow::anyhow;
-use tenure_admin::{ClientError, FieldError, Problem};
+use tenure_admin::{ClientError, Problem, reason};
 use tenure_program::failure::{Exit, Failure};
 use tenure_program::printable::printable;
 
@@ -32,13 +32,10 @@ pub(super) fn failure(error: CallError, url: &str, output: Output) -> Failure {
 }
 
 fn of_problem(problem: &Problem, output: Output) -> Failure {
-    // A detail that only repeats the field errors is replaced by the title.
-    let repeats = |field: &FieldError| problem.detail.contains(&field.rule);
-    let detail_repeats_fields = !problem.errors.is_empty() && problem.errors.iter().all(repeats);
-    let message = if detail_repeats_fields {
-        &problem.title
-    } else {
-        &problem.detail
+    // With field errors, the detail only repeats them.
+    let message = match problem.errors.is_empty() {
+        true => &problem.detail,
+        false => &problem.title,
     };
     let error = anyhow!("{}", printable(message));
     let mut failure = Failure::new(error, printable(&hint(problem))).with_exit(exit(problem.status));
@@ -102,13 +99,29 @@ fn hint(problem: &Problem) -> String {
     if let Some(secs) = problem.retry_after {
         return format!("try again after {secs} s");
     }
-    let text = match (problem.code.as_str(), problem.status) {
-        ("already-exists", _) if problem.detail.contains("being deleted") => "tenure operation list shows the deletion",
+    let by_reason = problem.reason.as_deref().and_then(hint_of_reason);
+    by_reason.unwrap_or_else(|| hint_of_code(problem)).to_owned()
+}
+
+fn hint_of_reason(reason: &str) -> Option<&'static str> {
+    Some(match reason {
+        reason::DEFAULT_USER => "tenure user update CLUSTER default --disable refuses its logins",
+        reason::NO_SHARD => "tenure cluster show NAME lists the shards",
+        reason::NO_DATA_NODE => "tenure node list shows the data nodes",
+        reason::NO_CERTIFICATE => "tenure certificate list shows the nodes",
+        reason::BEING_DELETED => "tenure operation list shows the deletion",
+        reason::QUOTA_BELOW_USE => "shorten restore windows first, with tenure cluster update",
+        reason::HOST_OF_URLS => "set [clients] host to a name for all data nodes, or drain with --keep-clients",
+        reason::LAST_REPLICA => "start, undrain or add a data node",
+        reason::NO_PORT => "operate/many-clusters.md in the book says which clusters need ports",
+        _ => return None,
+    })
+}
+
+fn hint_of_code(problem: &Problem) -> &'static str {
+    match (problem.code.as_str(), problem.status) {
         ("already-exists", _) => "the list command shows the names in use",
         ("quota-exceeded", _) => "tenure tenant show NAME lists all quotas with their use",
-        ("in-use", _) if problem.detail.contains("quota") => {
-            "shorten restore windows first, with tenure cluster update"
-        }
         ("in-use", _) => {
             "remove what uses it first: tenure cluster list shows clusters, tenure plugin list which plugins they run"
         }
@@ -134,19 +147,9 @@ fn hint(problem: &Problem) -> String {
         ("not-a-replica", _) => "tenure cluster show NAME lists the replicas of each shard",
         ("newer-engine", _) => "operate/upgrade.md in the book describes the order of upgrades",
         ("already-primary", _) => "nothing to do: tenure cluster show NAME lists the primary of each shard",
-        ("last-forwarder", _) if problem.detail.contains("URLs") => {
-            "set [clients] host to a name for all data nodes, or drain with --keep-clients"
-        }
         ("last-forwarder", _) => "undrain another node, or drain with --keep-clients",
-        ("no-room-to-move", _) if problem.detail.contains("no other replica") => "start, undrain or add a data node",
         ("no-room-to-move", _) => {
             "add or undrain a data node, or lower --replicas of that cluster; a drain can also --keep-replicas"
-        }
-        (_, 404) if problem.detail.contains("no shard") => "tenure cluster show NAME lists the shards",
-        (_, 404) if problem.detail.contains("data node") => "tenure node list shows the data nodes",
-        (_, 404) if problem.detail.contains("with a certificate") => "tenure certificate list shows the nodes",
-        (_, 400) if problem.detail.contains("'default' user") => {
-            "tenure user update CLUSTER default --disable refuses its logins"
         }
         (_, 400) => "correct it; --help of this command describes each flag",
         (_, 401) => "check that the token is complete and its key not expired or revoked: TENURE_TOKEN, --token-file",
@@ -155,17 +158,15 @@ fn hint(problem: &Problem) -> String {
         (_, 412) => "it was changed in the meantime: check its current state, then try again",
         (_, 409 | 422) => "check its state with the show command, then try again",
         (_, 429 | 503) => "try again in a moment",
-        (_, 507) if problem.detail.contains(" port") => {
-            "operate/many-clusters.md in the book says which clusters need ports"
-        }
         (_, 507) => "add data nodes or request less; tenure node list shows the reserved memory",
         _ => "search the control plane's log for the id of the request",
-    };
-    text.to_owned()
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use tenure_admin::FieldError;
+
     use super::super::transport::Unreachable;
     use super::*;
 
@@ -177,6 +178,7 @@ mod tests {
             detail: "it is so".to_owned(),
             instance: "7f".to_owned(),
             code: code.to_owned(),
+            reason: None,
             errors: Vec::new(),
             retry_after: None,
             operation: None,
@@ -220,7 +222,7 @@ mod tests {
         assert_eq!(
             of_problem(&wrong, Output::Table).to_string(),
             "\
-error: it is so
+error: Title
   NAME: 1 to 63 letters [2J
   --shards: 1 to 500
 request: 7f
@@ -241,18 +243,17 @@ hint: correct it; --help of this command describes each flag
     }
 
     #[test]
-    fn field_errors_are_shown_once() {
-        let mut wrong = problem(400, "invalid");
-        wrong.detail = "/shards: 1 to 500".to_owned();
-        wrong.errors = vec![FieldError {
-            field: "/shards".to_owned(),
-            rule: "1 to 500".to_owned(),
-        }];
-        let message = of_problem(&wrong, Output::Table).to_string();
-        assert!(
-            message.starts_with("error: Title\n  --shards: 1 to 500\nrequest: 7f\n"),
-            "{message}"
-        );
+    fn the_hint_follows_the_reason_and_never_the_text() {
+        let mut full = problem(507, "no-capacity");
+        full.detail = "shard 1 of 1 needs 2 nodes with 1 TiB of free memory and a free port".to_owned();
+        for (reason, expected) in [
+            (None, "reserved memory"),
+            (Some("of-a-later-version"), "reserved memory"),
+            (Some(reason::NO_PORT), "need ports"),
+        ] {
+            full.reason = reason.map(str::to_owned);
+            assert!(hint(&full).ends_with(expected), "{reason:?}");
+        }
     }
 
     #[test]

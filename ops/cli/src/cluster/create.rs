@@ -8,15 +8,13 @@ use clap::Args;
 use serde::Serialize;
 use tenure_admin::{Cluster, ClusterChange, CreateCluster, Restore, calls};
 use tenure_program::failure::Failure;
-use tenure_types::ClusterMode;
 
+use super::settings::Settings;
 use super::{address, details, password};
 use crate::api_client::{ApiArguments, ApiClient, TenantArgument};
 use crate::operation::follow::{self, Waiting};
 use crate::operation::say_how_to_wait;
-use crate::output::{self, Output, say, size};
-use crate::plugin::attach;
-use crate::{Switch, times};
+use crate::output::{self, Output, say};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -24,41 +22,15 @@ pub struct Arguments {
     /// a dash. It cannot be changed later.
     #[arg(value_name = "NAME")]
     name: String,
-    /// Number of shards, 1 to 500. Default 1.
-    #[arg(long, value_name = "NUMBER")]
-    shards: Option<u16>,
     #[command(flatten)]
-    settings: ClusterSettings,
+    new: NewCluster,
 }
 
-/// Settings that every new cluster has, whether it starts empty or with data.
+/// Flags of every new cluster, whether it starts empty or with data.
 #[derive(Args)]
-pub(super) struct ClusterSettings {
-    /// Kind of Redis server that clients see. standalone: one without cluster support, where any keys can be used together.
-    /// cluster: Redis Cluster, which needs a cluster client. Default standalone with one shard and cluster with several, or the
-    /// mode of the source cluster.
-    #[arg(long, value_name = "MODE")]
-    mode: Option<ClusterMode>,
-    /// Replicas of each shard in addition to its primary, 0 to 5. Default 1, or the value of the source cluster; 0 if the platform
-    /// has only one data node.
-    #[arg(long, value_name = "NUMBER")]
-    replicas: Option<u8>,
-    /// Memory for the keys of one shard. Default 256MiB, or the value of the source cluster, which is the minimum for as many shards.
-    #[arg(long, value_name = "SIZE", value_parser = size::parse)]
-    memory: Option<u64>,
-    /// Size to which the memory of one shard can grow by itself. It shrinks again as far as --memory. Default off, or the
-    /// value of the source cluster.
-    #[arg(long, value_name = "SIZE|off", value_parser = memory_max)]
-    memory_max: Option<u64>,
-    /// Maximum size of a request, up to 512MiB. Default 32MiB, an eighth of the memory if that is
-    /// more, and less below 128MiB of memory; or the value of the source cluster.
-    #[arg(long, value_name = "SIZE", value_parser = size::parse)]
-    request_max: Option<u64>,
-    /// Eviction policy for when the memory is full: noeviction; allkeys- or volatile- with lru, lfu, random, s3fifo,
-    /// sieve or gdsf; volatile-ttl; or a plugin, such as plugin:gdsf. Default noeviction, or the policy of the source
-    /// cluster.
-    #[arg(long, visible_alias = "eviction", value_name = "POLICY")]
-    eviction_policy: Option<String>,
+pub(super) struct NewCluster {
+    #[command(flatten)]
+    settings: Settings,
     /// Accept only TLS connections. This is the default, unless the source cluster has no TLS.
     #[arg(long, conflicts_with = "no_tls")]
     tls: bool,
@@ -69,28 +41,6 @@ pub(super) struct ClusterSettings {
     /// that all clusters share. Default: only once all ports are in use.
     #[arg(long, conflicts_with = "no_tls")]
     shared_port: bool,
-    /// Whether a standalone cluster gets a second URL, for reading from replicas. Default off, or the value of the source
-    /// cluster.
-    #[arg(long, value_name = "on|off")]
-    reader: Option<Switch>,
-    /// Restore window: how far back the cluster can be restored to any moment, such as 7d. 0s to 35d. Default 24h, or
-    /// the value of the source cluster.
-    #[arg(long, value_name = "TIME", value_parser = times::seconds)]
-    restore_window: Option<u64>,
-    /// Maximum size of the archive of one shard, which serves the restore window. At the limit, the window gets shorter.
-    /// Default 100 times the memory, and at least 256MiB. More needs an API key of the platform.
-    #[arg(long, value_name = "SIZE", value_parser = size::parse)]
-    archive_max: Option<u64>,
-    /// Time without a data command after which the cluster sleeps, such as 10m. It then takes no memory, and wakes for
-    /// the next one. Default never, or the value of the source cluster.
-    #[arg(long, value_name = "TIME|never", value_parser = sleep_after)]
-    sleep_after: Option<u64>,
-    /// Label, such as team=checkout. Can be repeated.
-    #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = tag)]
-    tags: Vec<(String, String)>,
-    /// Whether requests to delete the cluster are refused. Default off.
-    #[arg(long, value_name = "on|off")]
-    deletion_protection: Option<Switch>,
     /// File that contains the password of the user `default`. By default, a password is generated and shown only once.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
@@ -128,87 +78,34 @@ impl<'a> WithPassword<'a> {
 }
 
 pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
-    create_cluster(arguments.name, arguments.shards, None, arguments.settings)
+    create_cluster(arguments.name, None, arguments.new)
 }
 
 /// Creates a cluster that starts empty, or with restored data.
-pub(super) fn create_cluster(
-    name: String,
-    shards: Option<u16>,
-    restore: Option<Restore>,
-    settings: ClusterSettings,
-) -> Result<(), Failure> {
-    let client = settings.api.connect()?;
-    let given = settings.password_file.as_deref().map(password::read_file).transpose()?;
+pub(super) fn create_cluster(name: String, restore: Option<Restore>, new: NewCluster) -> Result<(), Failure> {
+    let client = new.api.connect()?;
+    let given = new.password_file.as_deref().map(password::read_file).transpose()?;
     let generated = given.is_none().then(password::generate);
-    let tenant = settings.tenant.resolve(&client)?;
-    let eviction_policy = settings
-        .eviction_policy
-        .map(|policy| named(&client, &tenant, policy))
-        .transpose()?;
+    let tenant = new.tenant.resolve(&client)?;
     let body = CreateCluster {
         name,
-        shards,
-        mode: settings.mode,
-        replicas: settings.replicas,
-        memory_bytes: settings.memory,
-        memory_bytes_max: settings.memory_max,
-        request_bytes_max: settings.request_max,
-        eviction_policy,
-        tls: (settings.tls || settings.no_tls).then_some(settings.tls),
-        own_port: settings.shared_port.then_some(false),
-        restore_window_seconds: settings.restore_window,
-        archive_bytes_max: settings.archive_max,
-        sleep_after_seconds: settings.sleep_after,
-        reader: settings.reader.map(bool::from),
-        tags: (!settings.tags.is_empty()).then(|| settings.tags.into_iter().collect()),
-        deletion_protection: settings.deletion_protection.map(bool::from),
+        settings: new.settings.requested(&client, &tenant, Vec::new())?,
+        tls: (new.tls || new.no_tls).then_some(new.tls),
+        own_port: new.shared_port.then_some(false),
         restore,
         password: given.or_else(|| generated.clone()).unwrap_or_default(),
     };
-    let call = calls::create_cluster(&tenant, &body, settings.dry_run);
+    let call = calls::create_cluster(&tenant, &body, new.dry_run);
     let change = client.send_change(call, || {
-        if let Some(generated) = generated.as_deref().filter(|_| !settings.dry_run) {
+        if let Some(generated) = generated.as_deref().filter(|_| !new.dry_run) {
             say(&unknown_outcome_note(generated));
         }
     })?;
-    if settings.dry_run {
+    if new.dry_run {
         say("dry run: nothing was created");
         return client.output.show(&change, || details::plan(&change));
     }
-    finish(&client, change, generated.as_deref(), &settings.waiting)
-}
-
-/// Adds the newest version to the name of a plugin that has none. Other policies stay as they are.
-pub(super) fn named(client: &ApiClient, tenant: &str, policy: String) -> Result<String, Failure> {
-    match policy.strip_prefix("plugin:") {
-        Some(name) if !name.contains('@') => Ok(format!("{policy}@{}", attach::newest(client, tenant, name)?)),
-        Some(_) | None => Ok(policy),
-    }
-}
-
-/// Parses the size to which the memory can grow, in bytes. 0 stands for off.
-pub(super) fn memory_max(text: &str) -> Result<u64, String> {
-    match text {
-        "off" => Ok(0),
-        size => size::parse(size).map_err(|error| format!("{error}, or off")),
-    }
-}
-
-/// Parses the time after which a cluster sleeps, in seconds. 0 stands for never.
-pub(super) fn sleep_after(text: &str) -> Result<u64, String> {
-    match text {
-        "never" => Ok(0),
-        time => times::seconds(time).map_err(|error| format!("{error}, or never")),
-    }
-}
-
-/// Parses a tag.
-pub(super) fn tag(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text
-        .split_once('=')
-        .ok_or("expected KEY=VALUE, such as team=checkout")?;
-    Ok((key.to_owned(), value.to_owned()))
+    finish(&client, change, generated.as_deref(), &new.waiting)
 }
 
 /// Shows the new cluster: at once, or with `--wait` when it is ready.

@@ -6,6 +6,7 @@ use tenure_program::failure::Failure;
 use tenure_program::printable::printable;
 use tenure_types::ClusterMode;
 
+use super::settings;
 use crate::api_client::ApiClient;
 use crate::operation::follow::{self, Waiting};
 use crate::operation::say_how_to_wait;
@@ -148,7 +149,7 @@ fn shape(cluster: &Cluster) -> String {
             spec.shards,
             plural(spec.shards),
             size::text(spec.memory_bytes),
-            bounds(spec)
+            settings::bounds(spec)
         ),
         format!("{} replica{}", spec.replicas, plural(spec.replicas.into())),
         if spec.tls { "TLS" } else { "NO TLS" }.to_owned(),
@@ -163,12 +164,6 @@ fn shape(cluster: &Cluster) -> String {
             .map(|plugin| format!("plugin {}@{}", plugin.name, plugin.version)),
     );
     parts.join(", ")
-}
-
-/// Formats the bounds of a memory limit that changes by itself. Empty if it is fixed.
-fn bounds(spec: &tenure_types::ClusterSpec) -> String {
-    let text = |max| format!(" ({} to {})", size::text(spec.memory_bytes_lowest()), size::text(max));
-    spec.memory_bytes_max.map(text).unwrap_or_default()
 }
 
 /// Formats a cluster and its shards.
@@ -191,57 +186,6 @@ pub(super) fn text(cluster: &Cluster, shards: &[Shard]) -> String {
     text
 }
 
-/// Returns the settings of a cluster with their names, always in the same order.
-pub(super) fn settings(cluster: &Cluster) -> [(&'static str, String); 12] {
-    let spec = &cluster.spec;
-    let mut eviction = spec.eviction_policy.to_string();
-    if let Some(plugin) = cluster.plugins.iter().find(|plugin| plugin.evicts) {
-        eviction = format!(
-            "plugin:{}@{}; {eviction} while the plugin does not run",
-            plugin.name, plugin.version
-        );
-    }
-    let tags = Vec::from_iter(cluster.tags.iter().map(|(key, value)| format!("{key}={value}"))).join(" ");
-    let time = |all: u64| {
-        let mut units = [(24 * 3600, 'd'), (3600, 'h'), (60, 'm')].into_iter();
-        let (seconds, unit) = units
-            .find(|(seconds, _)| all > 0 && all.is_multiple_of(*seconds))
-            .unwrap_or((1, 's'));
-        format!("{}{unit}", all / seconds)
-    };
-    let sleep = spec
-        .sleep_after_seconds
-        .map(|after| format!("after {} without a data command", time(after)));
-    [
-        ("mode", spec.mode().to_string()),
-        ("shards", spec.shards.to_string()),
-        ("replicas", format!("{} per shard", spec.replicas)),
-        (
-            "memory",
-            format!("{} per shard{}", size::text(spec.memory_bytes), bounds(spec)),
-        ),
-        ("eviction", eviction),
-        ("requests", format!("up to {}", size::text(spec.request_bytes_max))),
-        ("tls", if spec.tls { "yes" } else { "NO" }.to_owned()),
-        ("restore", format!("the last {}", time(spec.restore_window_seconds))),
-        (
-            "archive",
-            format!("up to {} per shard", size::text(spec.archive_bytes())),
-        ),
-        ("sleep", sleep.unwrap_or_else(|| "never".to_owned())),
-        (
-            "deletion",
-            if cluster.deletion_protection {
-                "protected"
-            } else {
-                "not protected"
-            }
-            .to_owned(),
-        ),
-        ("tags", if tags.is_empty() { "-".to_owned() } else { tags }),
-    ]
-}
-
 fn head(cluster: &Cluster) -> Table {
     let mut table = Table::bare();
     table.push(&["cluster", &format!("{}/{}", cluster.tenant, cluster.name)]);
@@ -255,7 +199,7 @@ fn head(cluster: &Cluster) -> Table {
         table.push(&["resharding", &format!("to {} of {memory} each: {phase}", spec.shards)]);
     }
     table.push(&["created", &cluster.created_at]);
-    for (name, value) in settings(cluster) {
+    for (name, value) in settings::rows(cluster) {
         table.push(&[name, &value]);
     }
     let rotation = if cluster.password_rotation {

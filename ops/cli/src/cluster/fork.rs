@@ -5,7 +5,7 @@ use clap::Args;
 use tenure_admin::Restore;
 use tenure_program::failure::Failure;
 
-use super::create::{self, ClusterSettings};
+use super::create::{self, NewCluster};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -15,14 +15,11 @@ pub struct Arguments {
     /// Name of the new cluster. Default: the name of the old one followed by `-fork`.
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// Number of shards, 1 to 500. Default: as many as the other cluster has. Several need cluster mode.
-    #[arg(long, value_name = "NUMBER")]
-    shards: Option<u16>,
     /// Leave out the plugins of the other cluster.
     #[arg(long)]
     no_plugins: bool,
     #[command(flatten)]
-    settings: ClusterSettings,
+    new: NewCluster,
 }
 
 pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
@@ -32,5 +29,5 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
         plugins: arguments.no_plugins.then_some(false),
         ..Restore::default()
     };
-    create::create_cluster(name, arguments.shards, Some(restore), arguments.settings)
+    create::create_cluster(name, Some(restore), arguments.new)
 }

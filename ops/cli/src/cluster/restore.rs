@@ -1,12 +1,12 @@
 //! `tenure cluster restore`
-//! The source is not changed. Settings that all new clusters have are in `create`.
+//! The source is not changed. Flags that all new clusters have are in `create`.
 
 use anyhow::anyhow;
 use clap::Args;
 use tenure_admin::Restore;
 use tenure_program::failure::Failure;
 
-use super::create::{self, ClusterSettings};
+use super::create::{self, NewCluster};
 use crate::output::say;
 use crate::times;
 
@@ -29,14 +29,11 @@ pub struct Arguments {
     /// RDB file of Redis or Valkey to restore instead of a cluster: its name in the object store, below `imports/<tenant>/`.
     #[arg(long, value_name = "FILE", conflicts_with = "from")]
     rdb_file: Option<String>,
-    /// Number of shards, 1 to 500. Default: as many as the other cluster has now, or 1 for an RDB file.
-    #[arg(long, value_name = "NUMBER")]
-    shards: Option<u16>,
     /// Leave out the plugins of the other cluster.
     #[arg(long, requires = "from")]
     no_plugins: bool,
     #[command(flatten)]
-    settings: ClusterSettings,
+    new: NewCluster,
 }
 
 pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
@@ -58,7 +55,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
         plugins: arguments.no_plugins.then_some(false),
         rdb_file: arguments.rdb_file,
     };
-    create::create_cluster(name, arguments.shards, Some(restore), arguments.settings)
+    create::create_cluster(name, Some(restore), arguments.new)
 }
 
 /// Returns a name such as `shop-20261122-101500`. A second restore to the same point in time needs an explicit name.

@@ -207,6 +207,7 @@ mod tests {
             detail: String::new(),
             instance: String::new(),
             code: "a-code".to_owned(),
+            reason: None,
             errors: Vec::new(),
             retry_after: Some(0),
             operation: None,

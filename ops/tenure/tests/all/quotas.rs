@@ -198,6 +198,7 @@ async fn the_quota_of_stored_bytes_shortens_restore_windows_and_then_refuses_clu
     assert_ne!(window(1).reason, "ArchiveFull");
     let lowered = plane.shell.run(&["tenant", "update", TENANT, "--stored-max", "64KiB"]);
     assert!(lowered.err.contains("would remove backups"), "{lowered:?}");
+    assert!(lowered.err.contains("hint: shorten restore windows"), "{lowered:?}");
 
     save(1 << 20).await;
     let refused = plane.shell.run(&["cluster", "create", "more"]);

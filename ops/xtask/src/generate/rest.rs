@@ -107,6 +107,12 @@ fn kind(schema: &Value) -> String {
             format!("map of {}", kind(&schema["additionalProperties"]))
         }
         "string" if schema["format"] == "binary" => "bytes".to_owned(),
+        "integer" if schema["maximum"].is_u64() => format!(
+            "integer, {} to {}",
+            schema["minimum"].as_u64().unwrap_or(0),
+            schema["maximum"]
+        ),
+        "integer" if schema["minimum"].as_u64() > Some(1) => format!("integer, from {}", schema["minimum"]),
         "" => "any JSON".to_owned(),
         other => other.to_owned(),
     }

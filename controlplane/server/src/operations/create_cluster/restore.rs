@@ -12,8 +12,8 @@ use tenure_control_model::{
 use tenure_log::StreamStatus;
 use tenure_types::{ClusterSpec, Lsn, StreamId, WallTime};
 
-use super::body::IMPORTS;
 use super::streams::ask_log;
+use crate::service::formats::IMPORTS;
 use crate::service::{ApiError, Call};
 use crate::snapshots::{first_moment, restorable_lineage};
 use crate::text::{time, time_of};
@@ -177,14 +177,14 @@ pub(super) fn source(view: &View, tenant: &Tenant, requested: &CreateCluster) ->
     }
     let mut source = Source::find(view, tenant, name)?;
     // The data is loaded regardless of the limit, so at least as much memory has to be reserved.
-    let shards = u64::from(requested.shards.unwrap_or(source.spec.shards));
+    let shards = u64::from(requested.settings.shards.unwrap_or(source.spec.shards));
     let per_shard = |spec: &ClusterSpec| spec.memory_bytes.saturating_mul(spec.shards.into()).div_ceil(shards);
     let needed = per_shard(&source.spec);
-    let (field, highest) = match requested.memory_bytes_max {
+    let (field, highest) = match requested.settings.memory_bytes_max {
         Some(max @ 1..) => ("/memory_bytes_max", Some(max)),
         // A limit that changes by itself begins with the memory of the source.
         None if source.spec.memory_bytes_max.is_some() => ("", None),
-        Some(0) | None => ("/memory_bytes", requested.memory_bytes),
+        Some(0) | None => ("/memory_bytes", requested.settings.memory_bytes),
     };
     if highest.is_some_and(|bytes| bytes < needed) {
         let rule = format!(

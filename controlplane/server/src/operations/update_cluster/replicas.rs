@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tenure_admin::reason;
 use tenure_control_model::{Cluster, Members, PlacementRequest, Replica, ReplicaState, Shard, Write, complete, size};
 
 use crate::moves::{Move, Planner, Target};
@@ -36,7 +37,7 @@ pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, Ap
         } else {
             format!("for its new replicas, {no_capacity}")
         };
-        ApiError::new(Code::NoCapacity, detail)
+        ApiError::not_placed(&no_capacity, detail)
     })?;
     placed
         .iter()
@@ -59,7 +60,7 @@ pub(super) fn own_ports(view: &View, cluster: &Cluster) -> Result<Vec<Write>, Ap
                 "in cluster mode each replica needs a port of its own, but {node} has none free: ask the operator to give it more, or for \
                  `tenure port free`"
             );
-            ApiError::new(Code::NoCapacity, detail)
+            ApiError::new(Code::NoCapacity, detail).because(reason::NO_PORT)
         })?;
         Ok(Write::replica(Replica {
             port,
@@ -104,14 +105,16 @@ fn is_going(view: &View, replica: &Replica) -> bool {
 }
 
 /// Plans the moves of the replicas that are too large for their nodes. One that is still arriving has to wait.
-pub(super) fn moves<'v>(view: &'v View, cluster: &Cluster) -> Result<Vec<Move<'v>>, String> {
+pub(super) fn moves<'v>(view: &'v View, cluster: &Cluster) -> Result<Vec<Move<'v>>, ApiError> {
     let mut planner = Planner::new(view);
     let plan = |(shard, replica, lacking): (&'v Shard, &Replica, u64)| {
         let planned = planner.place(shard, replica.node, Target::KeepingZones);
         planned.map_err(|no_capacity| {
             let (memory, node, lacking) = (size(cluster.spec.memory_bytes), data_node(replica.node), size(lacking));
             let name = &shard.name;
-            format!("{node} lacks {lacking} for shards of {memory}, and shard {name} cannot move: {no_capacity}")
+            let detail =
+                format!("{node} lacks {lacking} for shards of {memory}, and shard {name} cannot move: {no_capacity}");
+            ApiError::not_placed(&no_capacity, detail)
         })
     };
     let all = too_large(view, cluster).into_iter();

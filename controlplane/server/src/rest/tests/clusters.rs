@@ -170,7 +170,7 @@ async fn a_name_is_taken_until_its_cluster_is_deleted() {
     assert_eq!(platform.post("/v1/tenants/other/clusters", &body).await.status, 202);
     assert_eq!(platform.delete(SHOP).await.status, 202);
     let refused = platform.post(CLUSTERS, &body).await;
-    assert_eq!(refused.is(), (409, "already-exists"));
+    assert_eq!(refused.why(), ("already-exists", "being-deleted"));
     assert!(refused.text.contains("still being deleted"), "{}", refused.text);
 }
 
@@ -258,7 +258,7 @@ async fn a_cluster_has_a_port_of_its_own_until_it_is_deleted() {
         assert_eq!((&cluster["url"], cluster.get("sni_url")), (&json!(url), None));
     }
     let refused = create("three").await;
-    assert_eq!(refused.is(), (507, "no-capacity"));
+    assert_eq!(refused.why(), ("no-capacity", "no-port"));
     let detail = refused.body["detail"].as_str().unwrap();
     assert!(detail.contains("[clients] ports"), "{detail}");
 

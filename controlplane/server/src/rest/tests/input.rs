@@ -256,6 +256,21 @@ async fn invalid_names_in_paths_are_not_found() {
         let reply = platform.get(path).await;
         assert_eq!(reply.is(), (404, "not-found"), "{path}: {}", reply.text);
     }
+    platform
+        .post(CLUSTERS, &json!({"name": "shop", "password": PASSWORD}))
+        .await;
+    for (reply, reason) in [
+        (platform.get("/v1/admin/nodes/data-9").await, "no-data-node"),
+        (platform.delete("/v1/admin/certificates/data-9").await, "no-certificate"),
+        (
+            platform
+                .post(&format!("{CLUSTERS}/shop/shards/0009/failover"), &json!({}))
+                .await,
+            "no-shard",
+        ),
+    ] {
+        assert_eq!(reply.why(), ("not-found", reason));
+    }
     // Bytes that are not UTF-8.
     let reply = platform.get("/v1/tenants/%ff").await;
     assert_eq!(reply.is(), (400, "malformed"), "{}", reply.text);

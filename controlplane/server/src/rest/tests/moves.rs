@@ -155,7 +155,7 @@ async fn a_drain_without_room_is_refused_unless_it_keeps_the_replicas() {
     let last = fleet
         .drain(3, json!({"keep_replicas": true, "keep_clients": true}))
         .await;
-    assert_eq!(last.code(), "no-room-to-move");
+    assert_eq!(last.why(), ("no-room-to-move", "last-replica"));
 }
 
 #[tokio::test]
@@ -173,7 +173,10 @@ async fn the_node_whose_address_is_in_all_urls_is_drained_only_if_it_keeps_its_c
     let first = fleet.world().await.nodes[0].clone();
     let (host, expect) = ("10.0.0.1".parse().unwrap(), Expect::Revision(first.revision));
     fleet.put(Write::PutNode(Node { host, ..first }, expect)).await;
-    assert_eq!(fleet.drain(1, json!({})).await.is(), (409, "last-forwarder"));
+    assert_eq!(
+        fleet.drain(1, json!({})).await.why(),
+        ("last-forwarder", "host-of-urls")
+    );
     fleet.clients.insert(1, 5);
     fleet
         .succeeds(fleet.drain(1, json!({"keep_clients": true})).await)

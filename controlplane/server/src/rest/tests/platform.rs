@@ -68,6 +68,11 @@ impl Reply {
     pub(super) fn is(&self) -> (u16, &str) {
         (self.status.as_u16(), self.code())
     }
+
+    /// Returns the code and the reason of a problem.
+    pub(super) fn why(&self) -> (&str, &str) {
+        (self.code(), self.body["reason"].as_str().unwrap_or_default())
+    }
 }
 
 impl TestPlatform {

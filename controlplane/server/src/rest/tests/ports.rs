@@ -218,7 +218,10 @@ async fn a_port_that_was_shared_is_only_shared_again() {
         fleet.remove(name).await;
         assert_eq!(fleet.world().await.resting_ports.len(), resting);
     }
-    assert_eq!(fleet.request("red", "own", everywhere()).await.code(), "no-capacity");
+    assert_eq!(
+        fleet.request("red", "own", everywhere()).await.why(),
+        ("no-capacity", "no-port")
+    );
     fleet.addresses("red", "shared", json!({"replicas": 2})).await;
     assert_eq!(fleet.world().await.resting_ports.len(), 2);
 }

@@ -322,7 +322,7 @@ async fn keys_that_are_not_evicted_yet_count_for_the_node_and_for_the_quota() {
     platform.update(json!({"memory_bytes": MIB})).await;
     platform.report_used(3000 * MIB).await;
     let other = json!({"name": "other", "password": PASSWORD, "memory_bytes": 2048 * MIB, "replicas": 2});
-    assert_eq!(platform.post(CLUSTERS, &other).await.code(), "no-capacity");
+    assert_eq!(platform.post(CLUSTERS, &other).await.why(), ("no-capacity", ""));
     platform
         .patch("/v1/tenants/demo", &json!({"memory_bytes_max": 8192 * MIB}))
         .await;

@@ -103,8 +103,8 @@ async fn rules_replace_the_permissions_and_leave_the_rest_of_a_user() {
     );
 
     assert_eq!(
-        platform.delete(&format!("{USERS}/default")).await.is(),
-        (400, "invalid")
+        platform.delete(&format!("{USERS}/default")).await.why(),
+        ("invalid", "default-user")
     );
     assert_eq!(
         [platform.delete(ANN).await.status, platform.delete(ANN).await.status],

@@ -1,1 +1,0 @@
--- Clusters may have a reader URL, with a port in their settings. An older control plane would give that port to another cluster.
