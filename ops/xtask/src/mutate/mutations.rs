@@ -900,6 +900,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "rest::tests::tenants::a_tenant_leaves_no_files_to_import_to_the_next_one_of_its_name",
     },
     Mutation {
+        name: "formats-of-bodies",
+        file: "controlplane/server/src/service/schema.rs",
+        text: ".is_some_and(|(.., is_valid)| is_valid(text))",
+        without: ".is_some()",
+        target: "--package tenure-control-server --lib",
+        test: "rest::tests::snapshots::only_files_in_the_import_folder_can_be_restored",
+    },
+    Mutation {
         name: "growth-waits",
         file: "dataplane/tenant/src/replica/growth.rs",
         text: "needed >= threshold / 6 * 7 &&",
