@@ -8,7 +8,6 @@ mod report;
 mod screen;
 mod tenure;
 
-use std::cell::RefCell;
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -189,7 +188,7 @@ async fn suffer(subject: &mut impl Subject, side: &Side, fault: Fault, screen: &
             .wait_until_whole()
             .await
             .with_context(|| format!("could not kill {}", fault.text()))?;
-        let (at, lost_before) = (Moment::now(), side.tally.borrow().count.lost());
+        let (at, lost_before) = (Moment::now(), side.tally.count.get().lost());
         let killed = subject.kill(fault).await?;
         side.trials.borrow_mut().push(Trial {
             fault,
@@ -201,7 +200,8 @@ async fn suffer(subject: &mut impl Subject, side: &Side, fault: Fault, screen: &
         screen.tell(format!("{}: killed {killed}", side.name));
         let dead = Moment::now();
         let has_resumed = async || {
-            ensure!(side.tally.borrow().has_written_since(dead), "no write is acknowledged");
+            let times = side.tally.ledger.times_if_sent_since(dead);
+            ensure!(!times.is_empty(), "no write is acknowledged");
             Ok(())
         };
         // The other processes have to take over by themselves, if there are any.
@@ -218,10 +218,10 @@ async fn suffer(subject: &mut impl Subject, side: &Side, fault: Fault, screen: &
 }
 
 /// Waits for a count that begins after now.
-async fn recount(tally: &RefCell<Tally>) -> anyhow::Result<()> {
+async fn recount(tally: &Tally) -> anyhow::Result<()> {
     let now = Moment::now();
     until(async || {
-        ensure!(tally.borrow().counted_at > Some(now), "the keys can't be read");
+        ensure!(tally.counted_at.get() > Some(now), "the keys can't be read");
         Ok(())
     })
     .await

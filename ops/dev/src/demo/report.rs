@@ -29,7 +29,7 @@ pub(super) struct Report {
 /// Observations of one database.
 pub(super) struct Side {
     pub(super) name: String,
-    pub(super) tally: RefCell<Tally>,
+    pub(super) tally: Tally,
     pub(super) trials: RefCell<Vec<Trial>>,
     /// Reason why the test could not go on.
     failure: OnceCell<String>,
@@ -78,7 +78,7 @@ impl Report {
 
     /// Fails unless Tenure has recovered from every fault with all writes.
     pub(super) fn verdict(&self) -> anyhow::Result<()> {
-        let lost = self.tenure.tally.borrow().count.lost();
+        let lost = self.tenure.tally.count.get().lost();
         ensure!(lost == 0, "Tenure has lost {lost} acknowledged writes");
         if let Some(failure) = self.tenure.failure.get() {
             bail!("the test of Tenure has failed: {failure}");
@@ -133,7 +133,7 @@ impl Report {
     pub(super) fn conclusion(&self, now: Moment) -> String {
         let mut text = format!("\n{}\n", self.figures(now));
         for side in self.sides() {
-            let (name, count) = (&side.name, side.tally.borrow().count);
+            let (name, count) = (&side.name, side.tally.count.get());
             let all = grouped(count.acknowledged);
             text += &match (side.failure.get(), count.lost()) {
                 (Some(failure), _) => format!("The test of {name} has failed: {failure}.\n"),
@@ -157,7 +157,7 @@ impl Side {
     pub(super) fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
-            tally: RefCell::default(),
+            tally: Tally::default(),
             trials: RefCell::default(),
             failure: OnceCell::new(),
         }
@@ -173,8 +173,8 @@ impl Side {
     }
 
     fn summary(&self, now: Moment) -> Summary<'_> {
-        let (tally, trials) = (self.tally.borrow(), self.trials.borrow());
-        let (times, lost) = (tally.times(), tally.count.lost());
+        let (count, trials) = (self.tally.count.get(), self.trials.borrow());
+        let (times, lost) = (self.tally.ledger.times(), count.lost());
         let is_known = self.failure.get().is_none();
         let outcome = |(index, trial): (usize, &Trial)| {
             let next = trials.get(index + 1);
@@ -194,8 +194,8 @@ impl Side {
         };
         Summary {
             name: &self.name,
-            acknowledged: tally.count.acknowledged,
-            found: is_known.then_some(tally.count.found),
+            acknowledged: count.acknowledged,
+            found: is_known.then_some(count.found),
             lost: is_known.then_some(lost),
             faults: trials.iter().enumerate().map(outcome).collect(),
             failure: self.failure.get(),
@@ -205,7 +205,7 @@ impl Side {
     /// Returns a bar for each complete interval. Its height is the share of the planned writes that were acknowledged.
     fn time_line(&self, start: Moment, bar: Duration, now: Moment) -> String {
         let mut writes = vec![0_u32; bar_at(now.since(start), bar)];
-        for time in self.tally.borrow().times() {
+        for time in self.tally.ledger.times() {
             if let Some(count) = writes.get_mut(bar_at(time.since(start), bar)) {
                 *count += 1;
             }
@@ -254,6 +254,8 @@ fn grouped(number: usize) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tenure_probe::Mode;
+
     use super::*;
     use crate::demo::load::Count;
 
@@ -264,12 +266,13 @@ mod tests {
     /// Returns a run of 12 s. Writes stop from 2 to 3.5 s, and from 10 s on.
     fn report(lost: usize) -> Report {
         let tenure = Side::new("Tenure");
+        let writer = tenure.tally.ledger.writer("key", Mode::Set);
         for millis in (0..=2000).chain(3500..=10_000).flat_map(|millis| [millis; 2]) {
-            tenure.tally.borrow_mut().acknowledge(millis, at(millis), at(millis));
+            writer.begin(at(millis)).acknowledge(at(millis));
         }
-        let acknowledged = tenure.tally.borrow().times().len();
+        let acknowledged = tenure.tally.ledger.acknowledged();
         let found = acknowledged - lost;
-        tenure.tally.borrow_mut().count = Count { acknowledged, found };
+        tenure.tally.count.set(Count { acknowledged, found });
         let trial = |(fault, millis, lost_before)| Trial {
             fault,
             at: at(millis),

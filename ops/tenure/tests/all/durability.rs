@@ -3,8 +3,6 @@
 //! another test the disks of all log nodes lose power, and everything that was not synced. `log-quorum/sim` tries many
 //! more power losses, including torn writes.
 
-use std::time::Duration;
-
 use tenure_proxies::Links;
 use tenure_types::NodeId;
 
@@ -24,8 +22,7 @@ async fn acknowledged_writes_survive_kills_of_the_log_leader() {
         load.wait_for_writes(200).await;
         shards.log.restart(leader).await.unwrap();
     }
-    let written = load.stop().await;
-    written.check(&shards).await;
+    load.check(&shards).await;
     // The log was never unavailable for as long as a lease, so there was no new epoch.
     assert_eq!(shards.epochs_taken(NodeId::new(1)), 1);
 }
@@ -40,7 +37,7 @@ async fn acknowledged_writes_survive_kills_of_the_only_data_node() {
         shards.data.restart(NodeId::new(1)).await.unwrap();
     }
     load.wait_for_writes(200).await;
-    load.stop().await.check(&shards).await;
+    load.check(&shards).await;
 }
 
 #[tokio::test]
@@ -53,7 +50,7 @@ async fn acknowledged_writes_survive_kills_of_all_processes_at_once() {
         shards.start_everything().await;
     }
     load.wait_for_writes(200).await;
-    load.stop().await.check(&shards).await;
+    load.check(&shards).await;
 }
 
 #[test]
@@ -78,7 +75,7 @@ fn acknowledged_writes_survive_a_power_loss_of_the_whole_log() {
             shards.start_everything().await;
         }
         load.wait_for_writes(200).await;
-        load.stop().await.check(&shards).await;
+        load.check(&shards).await;
     });
 }
 
@@ -91,17 +88,17 @@ async fn without_a_majority_of_the_log_no_request_succeeds_and_nothing_is_lost()
         shards.log.kill(NodeId::new(node)).await.unwrap();
     }
     load.run_while(shards.wait_until_lapsed()).await;
-    let acknowledged = load.acknowledged();
+    let acknowledged = load.ledger.acknowledged();
     for _ in 0..10 {
         load.run_while(shards.wait_until_lapsed()).await;
     }
-    assert_eq!(load.acknowledged(), acknowledged, "not without a lease");
+    assert_eq!(load.ledger.acknowledged(), acknowledged, "not without a lease");
     for node in [1, 2] {
         shards.log.launch(NodeId::new(node)).unwrap();
     }
     // The shard resumes with the same epoch and the same image.
     load.wait_for_writes(200).await;
-    load.stop().await.check(&shards).await;
+    load.check(&shards).await;
     assert_eq!(shards.epochs_taken(NodeId::new(1)), 1);
 }
 
@@ -125,7 +122,7 @@ async fn a_data_node_without_the_log_refuses_requests_and_resumes_with_the_same_
         log.heal(node).unwrap();
     }
     load.wait_for_writes(200).await;
-    load.stop().await.check(&shards).await;
+    load.check(&shards).await;
     assert_eq!(shards.epochs_taken(node), 1);
 }
 
@@ -140,7 +137,7 @@ async fn the_successor_of_a_stopped_data_node_does_not_wait_for_a_lease() {
     shards.data.restart(NodeId::new(1)).await.unwrap();
     assert!(shards.node_output(NodeId::new(1)).contains("wait_out=Nothing"));
     load.wait_for_writes(200).await;
-    load.stop().await.check(&shards).await;
+    load.check(&shards).await;
 }
 
 #[tokio::test]
@@ -148,8 +145,5 @@ async fn a_replica_has_the_writes_of_its_primary() {
     let shards = Shards::start_with(1, 2, 1).await;
     let load = Load::start(&shards).await;
     load.wait_for_writes(200).await;
-    let written = load.stop().await;
-    tokio::time::timeout(Duration::from_secs(60), written.check_on_replica(&shards))
-        .await
-        .expect("the replica catches up");
+    load.check_on_replica(&shards).await;
 }

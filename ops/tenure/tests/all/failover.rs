@@ -38,7 +38,7 @@ async fn a_replica_takes_the_shard_of_a_primary_that_is_killed() {
         load.wait_for_writes(200).await;
         shards.data.restart(primary).await.unwrap();
     }
-    load.stop().await.check(&shards).await;
+    load.check(&shards).await;
 }
 
 #[tokio::test]
@@ -66,7 +66,7 @@ async fn the_successor_of_a_stopped_primary_does_not_wait_for_its_lease() {
             let without_wait = format!("epoch={} wait_out=Nothing", epoch.get() + 1);
             assert!(output.contains(&without_wait), "{output}");
             load.wait_for_writes(200).await;
-            return load.stop().await.check(&shards).await;
+            return load.check(&shards).await;
         }
         shards.data.restart(primary).await.unwrap();
     }

@@ -120,9 +120,9 @@ async fn a_restored_cluster_has_all_writes_acknowledged_before_and_none_sent_aft
     let moment = history.middle();
     let flags = ["--from", "shop", "--at", &text_of(moment), "--replicas", "0"];
     let then = plane.shell.restore("then", &flags);
-    let counted = history.check(&then.client().await, moment).await;
-    println!("{counted:?} writes were acknowledged before, in flight, and sent after");
-    assert!(counted.before > 100 && counted.after > 100, "{counted:?}");
+    history.check(&then.client().await, moment).await;
+    let (before, after) = history.around(moment);
+    assert!(before > 100 && after > 100, "{before} writes before, {after} after");
     // The old cluster is not affected, and neither sees writes of the other.
     history.check(&shop.client().await, SystemTime::now()).await;
 

@@ -8,21 +8,20 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use redis::AsyncCommands;
 use tenure_log::Ownership;
-use tenure_probe::{Moment, Pause};
+use tenure_probe::{Fault, Finding, Ledger, Moment, Pause};
 use tenure_types::NodeId;
 use time::OffsetDateTime;
 use tokio::task::JoinSet;
 
 use crate::attempts::until_complete;
-use crate::cluster_access::ClusterAccess;
-use crate::ledger::Ledger;
 use crate::machine;
 use crate::platform::{Network, Platform, TIMEOUT, until};
+use crate::responses::Responses;
 use crate::results::{Entry, Run};
 use crate::scenario::{Figure, Scenario, View};
 use crate::{Settings, ports, print_progress, redis_rs};
@@ -59,8 +58,8 @@ async fn batch(settings: &Settings, scenario: Scenario, numbers: std::ops::Range
             .results
             .append(scenario, settings.profile, &Entry::Run(run.clone()))?;
         print_progress(&format!("{scenario} {}/{of}: {run}", number + 1));
-        if !run.failures.is_empty() {
-            // The next run needs a new platform.
+        if !run.failures.is_empty() || run.lost > 0 {
+            // The next run needs a new platform. On this one, it would find the same losses again.
             return Ok(());
         }
     }
@@ -71,7 +70,8 @@ async fn batch(settings: &Settings, scenario: Scenario, numbers: std::ops::Range
 struct Bench<'s> {
     settings: &'s Settings,
     scenario: Scenario,
-    ledger: Arc<Ledger>,
+    ledgers: BTreeMap<View, Ledger>,
+    responses: Responses,
     /// Running clients. They stop when this is dropped.
     _clients: JoinSet<()>,
     platform: Platform,
@@ -88,19 +88,18 @@ impl<'s> Bench<'s> {
     async fn start(settings: &'s Settings, scenario: Scenario) -> Result<Self> {
         let platform = Platform::start(settings, Network::Direct).await?;
         platform.wait_until_healthy().await?;
-        let ledger = Arc::new(Ledger::default());
-        let mut clients = JoinSet::new();
-        ports::spawn_clients(&mut clients, &platform.access, |name| {
-            ledger.add_writer(View::Ports, name)
-        })?;
-        redis_rs::spawn_client(
-            &mut clients,
-            &platform.access,
-            ledger.add_writer(View::RedisRs, "redis-rs"),
-        );
+        let (mut ledgers, responses) = (BTreeMap::<View, Ledger>::new(), Responses::default());
+        let mut ledger = |view| ledgers.entry(view).or_default().clone();
+        let (access, mut clients) = (&platform.access, JoinSet::new());
+        ports::spawn_clients(&mut clients, access, &ledger(View::Ports), &responses)?;
+        clients.spawn(redis_rs::write(
+            access.clone(),
+            ledger(View::RedisRs),
+            responses.clone(),
+        ));
         if let Some(python) = &settings.python {
-            let writer = ledger.add_writer(View::RedisPy, "redis-py");
-            python.spawn_client(&mut clients, &platform.access, &platform.ca_file()?, writer)?;
+            let (ca_file, ledger) = (platform.ca_file()?, ledger(View::RedisPy));
+            python.spawn_client(&mut clients, access, &ca_file, &ledger, responses.clone())?;
         }
         if scenario == Scenario::WithoutControl {
             // Its database is in the same process.
@@ -109,7 +108,8 @@ impl<'s> Bench<'s> {
         Ok(Self {
             settings,
             scenario,
-            ledger,
+            ledgers,
+            responses,
             _clients: clients,
             platform,
         })
@@ -117,7 +117,7 @@ impl<'s> Bench<'s> {
 
     /// Measures one failover. Errors before the fault are returned; later ones are part of the result.
     async fn run(&mut self, name: &str) -> Result<Run> {
-        self.ledger.begin();
+        self.responses.lock().begin();
         self.wait_for_writes(WRITES_BEFORE).await?;
         let before = self.platform.ownership().await?;
         let outputs = OutputLengths::now(&self.platform);
@@ -129,13 +129,16 @@ impl<'s> Bench<'s> {
         noted(&mut failures, self.wait_for_writes(WRITES_AFTER).await);
         let figures = self.figures(fault, is_over)?;
         let after = noted(&mut failures, self.platform.ownership().await);
-        let lease_kept = after.is_some_and(|after| after.epoch == before.epoch) && self.ledger.counts().lapses == 0;
+        let lease_kept =
+            after.is_some_and(|after| after.epoch == before.epoch) && self.responses.lock().counts.lapses == 0;
 
         // A node that restarts may return outdated data until it follows, so check only after the repair.
-        let lost = noted(&mut failures, self.repair(killed).await).unwrap_or_default();
+        let findings = noted(&mut failures, self.repair(killed).await).unwrap_or_default();
+        let (lost, others): (Vec<_>, Vec<_>) = findings.into_iter().partition(|finding| finding.fault == Fault::Lost);
+        failures.extend(others.iter().map(Finding::to_string));
         let run = Run {
             figures,
-            counts: self.ledger.counts(),
+            counts: self.responses.lock().counts,
             lost: lost.len(),
             lease_kept,
             redis_py: self.settings.python.as_ref().map(|python| python.version.clone()),
@@ -184,9 +187,9 @@ impl<'s> Bench<'s> {
     /// for all clients.
     fn figures(&self, fault: Moment, is_over: bool) -> Result<BTreeMap<View, Duration>> {
         let figure = self.scenario.figure().context("a failover has a figure")?;
-        let waited = |(view, mut acknowledged): (View, Vec<Moment>)| {
+        let waited = |(&view, ledger): (&View, &Ledger)| {
             // A pause that has not ended lasts until now.
-            acknowledged.push(Moment::now());
+            let acknowledged = [ledger.times(), vec![Moment::now()]].concat();
             let pause =
                 Pause::longest(acknowledged, fault).with_context(|| format!("{view} has no acknowledged writes"))?;
             let waited = match figure {
@@ -196,18 +199,18 @@ impl<'s> Bench<'s> {
             };
             Ok((view, waited.min(TIMEOUT)))
         };
-        self.ledger.acknowledged().into_iter().map(waited).collect()
+        self.ledgers.iter().map(waited).collect()
     }
 
-    /// Restarts the killed node and waits until all replicas follow. Returns lost writes.
-    async fn repair(&mut self, killed: KilledNode) -> Result<Vec<String>> {
+    /// Restarts the killed node and waits until all replicas follow. Then checks all writes.
+    async fn repair(&mut self, killed: KilledNode) -> Result<Vec<Finding>> {
         match killed {
             KilledNode::Nothing => {}
             KilledNode::Data(node) => self.platform.data.restart(node).await?,
             KilledNode::Log(node) => self.platform.restart_log(node).await?,
         }
         self.platform.wait_until_healthy().await?;
-        self.find_lost_writes().await
+        self.check_writes().await
     }
 
     fn is_slow(&self, run: &Run) -> bool {
@@ -221,18 +224,18 @@ impl<'s> Bench<'s> {
         name: &str,
         run: &Run,
         fault: Moment,
-        lost: &[String],
+        lost: &[Finding],
         outputs: &OutputLengths,
     ) -> Result<()> {
         let path = self.settings.results.folder().join("slow").join(format!("{name}.txt"));
         let at = OffsetDateTime::now_utc() - Moment::now().since(fault);
         let mut details = format!("{name}: {run}\nfault at {at}\nlost: {lost:?}\n\n== responses at the ports\n");
-        for change in self.ledger.changes().iter().filter(|change| change.at > fault) {
+        for change in self.responses.lock().changes.iter().filter(|change| change.at > fault) {
             let after = change.at.since(fault).as_secs_f64();
             writeln!(
                 details,
                 "{after:.3} s after the fault  {}: {}",
-                change.writer, change.response
+                change.client, change.response
             )?;
         }
         details.push_str(&outputs.since(&self.platform)?);
@@ -244,32 +247,22 @@ impl<'s> Bench<'s> {
 
     /// Waits until each type of client has `more` additional acknowledged writes.
     async fn wait_for_writes(&self, more: usize) -> Result<()> {
-        let before = self.ledger.acknowledged();
-        until("all clients write", async || {
-            let now = self.ledger.acknowledged();
-            let enough = |(view, now): (&View, &Vec<Moment>)| {
-                let before = before.get(view).map_or(0, Vec::len);
-                now.len() >= before + more
-            };
-            now.iter().all(enough).then_some(())
-        })
-        .await
+        let acknowledged = || self.ledgers.values().map(Ledger::acknowledged);
+        let before = Vec::from_iter(acknowledged());
+        let is_enough = || acknowledged().zip(&before).all(|(now, before)| now >= before + more);
+        until("all clients write", async || is_enough().then_some(())).await
     }
 
-    /// Reads all strings that were written on this platform. Returns lost writes.
-    async fn find_lost_writes(&self) -> Result<Vec<String>> {
-        let access: &ClusterAccess = &self.platform.access;
+    /// Reads all strings that were written on this platform, and compares them with the ledgers.
+    async fn check_writes(&self) -> Result<Vec<Finding>> {
+        let access = &self.platform.access;
         let mut client = until("a client connects to the cluster", async || access.cluster().await.ok()).await?;
-        let mut lost = Vec::new();
-        for written in self.ledger.written() {
-            let mut get = redis::cmd("GET");
-            get.arg(&written.key);
-            let found: Option<String> =
-                until("a string is read", async || get.query_async(&mut client).await.ok()).await?;
-            let missing = self.ledger.missing(&written, &found.unwrap_or_default());
-            lost.extend(missing.iter().map(|element| format!("{element} in {}", written.key)));
+        let mut read = async |key: &str| until("a string is read", async || client.get(key).await.ok()).await;
+        let mut findings = Vec::new();
+        for ledger in self.ledgers.values() {
+            findings.extend(ledger.check(&mut read).await?);
         }
-        Ok(lost)
+        Ok(findings)
     }
 }
 

@@ -7,7 +7,7 @@
 //!
 //! ```text
 //!   scenario ──▶ failover ──▶ platform     kill, fail over, restart          ┌── ports      clients of each replica
-//!       │            └──────▶ ledger  ◀── acknowledged writes ───────────────┼── redis_rs   cluster client
+//!       │            └──────▶ ledgers, responses  ◀── writes and reads ──────┼── redis_rs   cluster client
 //!       │                                                                    └── redis_py   cluster client in Python
 //!       ├──────▶ histories ──▶ platform, clients of lib.rs
 //!       ├──────▶ neighbours ──▶ log nodes only: a quiet tenant next to busy ones ──▶ comparison   statistics over all rounds
@@ -23,7 +23,6 @@ mod clusters;
 mod comparison;
 mod failover;
 mod histories;
-mod ledger;
 mod machine;
 mod neighbours;
 mod origin;
@@ -34,6 +33,7 @@ mod recovery;
 mod redis_py;
 mod redis_rs;
 mod report;
+mod responses;
 mod results;
 mod scenario;
 mod shell;

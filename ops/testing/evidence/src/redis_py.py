@@ -2,7 +2,8 @@
 
 Arguments: prefix of the keys, number of elements per key, file of the CA certificate, HOST:PORT of all replicas.
 The environment variable PASSWORD contains the password.
-Prints `written ELEMENT NANOSECONDS LENGTH` with the time of CLOCK_MONOTONIC, or `failed ELEMENT ERROR`. redis_py.rs parses the output.
+Prints `written NANOSECONDS LENGTH` with the time of CLOCK_MONOTONIC, or `failed ERROR`, for each write. redis_py.rs parses the output.
+Keys and values are those of the ledger in ops/probe.
 """
 
 import os
@@ -34,8 +35,8 @@ element = 0
 while True:
     try:
         length = client.append(f"{name} {element // int(elements_per_key)}", f"{element:08},")
-        print("written", element, time.monotonic_ns(), length, flush=True)
+        print("written", time.monotonic_ns(), length, flush=True)
     except RedisError as error:
-        print("failed", element, type(error).__name__, flush=True)
+        print("failed", type(error).__name__, flush=True)
     element += 1
     time.sleep(WRITE_INTERVAL)

@@ -5,14 +5,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
-use tenure_probe::Moment;
+use tenure_probe::{APPENDS_PER_KEY, Ledger, Mode, Moment};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::task::JoinSet;
 
 use crate::cluster_access::ClusterAccess;
-use crate::ledger::{ELEMENTS_PER_KEY, WriterHandle};
 use crate::print_progress;
+use crate::responses::Responses;
 
+/// Name of the writer, which is the prefix of its keys.
+const NAME: &str = "redis-py";
 const SCRIPT: &str = include_str!("redis_py.py");
 const VERSION: &str = "import redis.cluster; print(redis.__version__)";
 
@@ -24,11 +26,10 @@ pub(crate) struct Python {
     pub(crate) version: String,
 }
 
-/// Line printed by the script.
+/// Line printed by the script, one for each write.
 #[derive(Debug, PartialEq, Eq)]
 enum Line {
     Written {
-        element: u64,
         at: Moment,
         length: usize,
     },
@@ -53,11 +54,12 @@ impl Python {
         tasks: &mut JoinSet<()>,
         access: &ClusterAccess,
         ca_file: &Path,
-        writer: WriterHandle,
+        ledger: &Ledger,
+        responses: Responses,
     ) -> Result<()> {
         let mut command = tokio::process::Command::new(&self.interpreter);
         command
-            .args(["-c", SCRIPT, writer.name(), &ELEMENTS_PER_KEY.to_string()])
+            .args(["-c", SCRIPT, NAME, &APPENDS_PER_KEY.to_string()])
             .arg(ca_file)
             .args(access.replicas.iter().map(|(_, address)| address.to_string()))
             .env("PASSWORD", &access.password)
@@ -68,12 +70,13 @@ impl Python {
             .kill_on_drop(true);
         let mut child = command.spawn().context("could not start Python")?;
         let lines = child.stdout.take().context("the output of Python is not a pipe")?;
+        let writer = ledger.writer(NAME, Mode::RetriedAppend);
         tasks.spawn(async move {
             let mut lines = BufReader::new(lines).lines();
             while let Ok(Some(line)) = lines.next_line().await {
                 match parse(&line) {
-                    Some(Line::Written { element, at, length }) => writer.acknowledge(element, length, at),
-                    Some(Line::Failed) => {}
+                    Some(Line::Written { at, length }) => responses.lock().acknowledge(writer.begin(at), length, at),
+                    Some(Line::Failed) => _ = writer.begin(Moment::now()),
                     None => print_progress(&format!("redis-py: {line}")),
                 }
             }
@@ -86,12 +89,11 @@ impl Python {
 fn parse(line: &str) -> Option<Line> {
     let words: Vec<&str> = line.split_whitespace().collect();
     match words[..] {
-        ["written", element, nanos, length] => Some(Line::Written {
-            element: element.parse().ok()?,
+        ["written", nanos, length] => Some(Line::Written {
             at: Moment::from_nanos(nanos.parse().ok()?),
             length: length.parse().ok()?,
         }),
-        ["failed", _, _] => Some(Line::Failed),
+        ["failed", _] => Some(Line::Failed),
         _ => None,
     }
 }
@@ -103,16 +105,15 @@ mod tests {
     #[test]
     fn all_lines_of_the_script_are_parsed() {
         let written = Line::Written {
-            element: 17,
             at: Moment::from_nanos(12_345),
             length: 162,
         };
-        assert_eq!(parse("written 17 12345 162"), Some(written));
-        assert_eq!(parse("failed 18 ClusterDownError"), Some(Line::Failed));
+        assert_eq!(parse("written 12345 162"), Some(written));
+        assert_eq!(parse("failed ClusterDownError"), Some(Line::Failed));
         for other in [
             "",
-            "written 17 12345",
-            "written x 12345 162",
+            "written 12345",
+            "written x 162",
             "Traceback (most recent call last):",
         ] {
             assert_eq!(parse(other), None, "{other}");

@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::clusters::Clusters;
 use crate::comparison::Comparison;
-use crate::ledger::Counts;
 use crate::origin::Origin;
+use crate::responses::Counts;
 use crate::scenario::{Profile, Scenario, View};
 
 /// Folder of the published reports.

@@ -1,103 +1,65 @@
 //! Writes with the times at which they were sent and acknowledged, to check a cluster that was restored to a point in time.
+//! Restores go by the wall clock, so all times in this ledger are its readings.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::stream::{self, StreamExt};
 use redis::cluster_async::ClusterConnection;
-use redis::cmd;
+use redis::{AsyncCommands, Cmd};
+use tenure_probe::{Finding, Ledger, Mode, Moment};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 /// Number of writes in flight at a time.
 pub(crate) const IN_FLIGHT: usize = 8;
+/// Resolution of the times of records, and of the API.
+const RESOLUTION: Duration = Duration::from_millis(1);
 
 /// Writes, each to a different key.
-pub(crate) struct History(Vec<Written>);
-
-struct Written {
-    number: usize,
-    sent: SystemTime,
-    acknowledged: SystemTime,
-}
-
-/// Number of writes by their time, relative to the point in time.
-#[derive(Debug, Default)]
-pub(crate) struct Counted {
-    pub(crate) before: usize,
-    pub(crate) in_flight: usize,
-    pub(crate) after: usize,
-}
+pub(crate) struct History(Ledger);
 
 impl History {
     /// Writes this many keys, several at a time.
     pub(crate) async fn write(client: &ClusterConnection, keys: usize) -> Self {
-        let write = |number: usize| {
-            let mut client = client.clone();
-            async move {
-                let sent = SystemTime::now();
-                let () = cmd("SET")
-                    .arg(key(number))
-                    .arg(number)
-                    .query_async(&mut client)
-                    .await
-                    .unwrap();
-                Written {
-                    number,
-                    sent,
-                    acknowledged: SystemTime::now(),
-                }
-            }
+        let ledger = Ledger::default();
+        let writer = ledger.writer("moment", Mode::Set);
+        let write = async |_| {
+            let (write, mut client) = (writer.begin(reading(SystemTime::now())), client.clone());
+            Cmd::new().arg(&write.request).exec_async(&mut client).await.unwrap();
+            write.acknowledge(reading(SystemTime::now()));
         };
-        Self(
-            stream::iter(0..keys)
-                .map(write)
-                .buffer_unordered(IN_FLIGHT)
-                .collect()
-                .await,
-        )
+        stream::iter(0..keys).for_each_concurrent(IN_FLIGHT, write).await;
+        Self(ledger)
     }
 
     /// Returns the time at which half of the writes had been acknowledged, in whole milliseconds, which the API needs.
     pub(crate) fn middle(&self) -> SystemTime {
-        let since = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap();
-        let mut times: Vec<_> = self.0.iter().map(|written| since(written.acknowledged)).collect();
-        times.sort_unstable();
-        let millis = times[times.len() / 2].as_millis().try_into().unwrap();
-        SystemTime::UNIX_EPOCH + Duration::from_millis(millis)
+        let middle = self.0.times()[self.0.acknowledged() / 2].since(reading(UNIX_EPOCH));
+        UNIX_EPOCH + Duration::from_millis(middle.as_millis().try_into().unwrap())
+    }
+
+    /// Returns the numbers of writes that were acknowledged before a point in time, and that were sent after it.
+    pub(crate) fn around(&self, moment: SystemTime) -> (usize, usize) {
+        let before = self.0.times().partition_point(|time| *time <= reading(moment));
+        (before, self.0.times_if_sent_since(reading(moment + RESOLUTION)).len())
     }
 
     /// Checks that a cluster has at least one of the keys, and not more than this many.
     pub(crate) async fn has_at_most(&self, client: &ClusterConnection, keys: usize) {
-        let mut client = client.clone();
-        let mut found = 0;
-        for written in &self.0 {
-            let request = cmd("EXISTS").arg(key(written.number)).to_owned();
-            let is_there: usize = request.query_async(&mut client).await.unwrap();
-            found += is_there;
-        }
+        // Before the first write, each key that exists is a finding.
+        let found = self.findings(client, UNIX_EPOCH).await.len();
         assert!((1..=keys).contains(&found), "{found} keys");
     }
 
     /// Checks that a cluster has all writes that were acknowledged before the point in time, and none that was sent after it.
-    pub(crate) async fn check(&self, client: &ClusterConnection, moment: SystemTime) -> Counted {
-        let mut client = client.clone();
-        let mut counted = Counted::default();
-        // Record times are in whole milliseconds.
-        let end = moment + Duration::from_millis(1);
-        for written in &self.0 {
-            let request = cmd("GET").arg(key(written.number)).to_owned();
-            let found: Option<usize> = request.query_async(&mut client).await.unwrap();
-            if written.acknowledged <= moment {
-                counted.before += 1;
-                assert_eq!(found, Some(written.number), "was acknowledged before, and is lost");
-            } else if written.sent >= end {
-                counted.after += 1;
-                assert_eq!(found, None, "was sent after, and is there");
-            } else {
-                counted.in_flight += 1;
-            }
-        }
-        counted
+    pub(crate) async fn check(&self, client: &ClusterConnection, moment: SystemTime) {
+        assert_eq!(self.findings(client, moment).await, []);
+    }
+
+    async fn findings(&self, client: &ClusterConnection, moment: SystemTime) -> Vec<Finding> {
+        let (time, mut client) = (reading(moment)..reading(moment + RESOLUTION), client.clone());
+        let findings = self.0.check_at(time, async |key| Ok(client.get(key).await?)).await;
+        findings.unwrap()
     }
 }
 
@@ -106,6 +68,6 @@ pub(crate) fn text_of(moment: SystemTime) -> String {
     OffsetDateTime::from(moment).format(&Rfc3339).unwrap()
 }
 
-fn key(number: usize) -> String {
-    format!("moment:{number}")
+fn reading(time: SystemTime) -> Moment {
+    Moment::from_nanos(time.duration_since(UNIX_EPOCH).unwrap().as_nanos().try_into().unwrap())
 }

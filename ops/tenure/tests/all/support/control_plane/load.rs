@@ -1,16 +1,17 @@
 //! Clients that write to a cluster with one shard without a pause. No request is sent twice. Each client appends
-//! elements to its own lists, and writes and reads registers that all clients share. Both are checked at the end.
+//! to its own strings, and writes and reads registers that all clients share. Both are checked at the end.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, RedisError, Value, cmd};
 use tenure_histories::{Judge, Outcome, Recorder, Register, RegisterAnswer, RegisterInput};
+use tenure_probe::{Ledger, Mode, Moment, Pause};
 use tokio::task::JoinHandle;
 
 use super::cluster::Cluster;
@@ -25,15 +26,13 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const CLIENT_PAUSE: Duration = Duration::from_millis(2);
 /// Delay before the next request after an error.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// Maximum number of elements in a list.
-const LIST_ELEMENTS: u64 = 100;
 /// Timeout of the search for a linearization of one register.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Running clients.
 pub(crate) struct Load {
     shared: Arc<Shared>,
-    clients: Vec<JoinHandle<Vec<Element>>>,
+    clients: Vec<JoinHandle<()>>,
 }
 
 struct Shared {
@@ -41,25 +40,9 @@ struct Shared {
     registers: Recorder<Register>,
     stop: AtomicBool,
     is_idle: tokio::sync::watch::Sender<bool>,
-    acknowledged: AtomicU64,
-    statistics: Mutex<Statistics>,
-}
-
-/// Statistics of writes since the last reset.
-struct Statistics {
-    since: Instant,
-    last: Instant,
-    longest_pause: Duration,
-    /// Time from the reset to the acknowledgement of the first write that was sent after it.
-    first: Option<Duration>,
-    refusals: BTreeMap<String, u64>,
-}
-
-/// Element that a client appended, with its outcome.
-struct Element {
-    client: u32,
-    number: u64,
-    outcome: Outcome<()>,
+    ledger: Ledger,
+    /// Time of the last reset, and the numbers of errors since then.
+    statistics: Mutex<(Moment, BTreeMap<String, u64>)>,
 }
 
 impl Load {
@@ -70,8 +53,8 @@ impl Load {
             registers: Recorder::starting_at(Instant::now()),
             stop: AtomicBool::default(),
             is_idle: tokio::sync::watch::Sender::new(false),
-            acknowledged: AtomicU64::default(),
-            statistics: Mutex::new(Statistics::from_now()),
+            ledger: Ledger::default(),
+            statistics: Mutex::new((Moment::now(), BTreeMap::new())),
         });
         let work = |number| tokio::spawn(work(Client::new(Arc::clone(&shared)), number));
         let load = Self {
@@ -89,51 +72,51 @@ impl Load {
 
     /// Starts new statistics.
     pub(crate) fn reset_statistics(&self) {
-        *self.shared.statistics.lock().unwrap() = Statistics::from_now();
+        *self.shared.statistics.lock().unwrap() = (Moment::now(), BTreeMap::new());
     }
 
     /// Waits for a write that was sent and acknowledged after the reset. Returns the time from the reset to its acknowledgement.
     pub(crate) async fn wait_for_first_write(&self) -> Duration {
-        until("a write is acknowledged", async || {
-            self.shared.statistics.lock().unwrap().first
-        })
-        .await
+        let (ledger, reset) = (&self.shared.ledger, self.shared.statistics.lock().unwrap().0);
+        let first = async || ledger.times_if_sent_since(reset).into_iter().min();
+        until("a write is acknowledged", first).await.since(reset)
     }
 
     /// Returns the longest time since the reset without an acknowledged write.
     pub(crate) fn longest_pause(&self) -> Duration {
-        self.shared.statistics.lock().unwrap().longest_pause
+        let reset = self.shared.statistics.lock().unwrap().0;
+        let times = [self.shared.ledger.times(), vec![reset]].concat();
+        Pause::longest(times, reset).map_or(Duration::ZERO, Pause::length)
     }
 
     /// Returns the errors of requests since the reset, with their numbers. Connections that were closed are included,
     /// but no redirections and timeouts: this machine may be busy.
     pub(crate) fn refusals(&self) -> BTreeMap<String, u64> {
-        self.shared.statistics.lock().unwrap().refusals.clone()
+        self.shared.statistics.lock().unwrap().1.clone()
     }
 
     /// Waits until this many more writes are acknowledged.
-    pub(crate) async fn wait_for_writes(&self, more: u64) {
-        let acknowledged = || self.shared.acknowledged.load(Ordering::Relaxed);
-        let enough = acknowledged() + more;
-        until_true("writes continue", async || acknowledged() >= enough).await;
+    pub(crate) async fn wait_for_writes(&self, more: usize) {
+        let enough = self.shared.ledger.acknowledged() + more;
+        until_true("writes continue", async || self.shared.ledger.acknowledged() >= enough).await;
     }
 
     /// Stops the clients, and checks the data of the cluster against the outcomes of their requests.
     pub(crate) async fn check(self, name: &str) {
         self.shared.stop.store(true, Ordering::Relaxed);
-        let mut elements = Vec::new();
-        for client in self.clients {
-            elements.extend(client.await.unwrap());
-        }
-        check_lists(&mut Client::new(Arc::clone(&self.shared)), &elements).await;
-        let unknown = elements
-            .iter()
-            .filter(|element| element.outcome == Outcome::Unknown)
-            .count();
-        println!(
-            "{} elements were appended, {unknown} of them with an unknown outcome",
-            elements.len()
-        );
+        futures::future::try_join_all(self.clients).await.unwrap();
+        let mut client = Client::new(Arc::clone(&self.shared));
+        let read = async move |key: &str| {
+            let found = until("a string is read", async || {
+                match client.ask(cmd("GET").arg(key)).await {
+                    Outcome::Ok(value) => Some(value),
+                    Outcome::Refused | Outcome::Unknown => None,
+                }
+            });
+            Ok(redis::from_redis_value(found.await)?)
+        };
+        assert_eq!(self.shared.ledger.check(read).await.unwrap(), [], "{name}");
+        println!("{} appends were acknowledged", self.shared.ledger.acknowledged());
         let shared = Arc::into_inner(self.shared).expect("no client is at work");
         let judge = Judge {
             within: SEARCH_TIMEOUT,
@@ -147,60 +130,26 @@ impl Load {
     }
 }
 
-impl Statistics {
-    fn from_now() -> Self {
-        let now = Instant::now();
-        Self {
-            since: now,
-            last: now,
-            longest_pause: Duration::ZERO,
-            first: None,
-            refusals: BTreeMap::new(),
-        }
-    }
-}
-
 impl Shared {
-    fn acknowledged(&self, called: Instant) {
-        self.acknowledged.fetch_add(1, Ordering::Relaxed);
-        let mut statistics = self.statistics.lock().unwrap();
-        let now = Instant::now();
-        statistics.longest_pause = statistics.longest_pause.max(now - statistics.last);
-        statistics.last = now;
-        if called >= statistics.since && statistics.first.is_none() {
-            statistics.first = Some(now - statistics.since);
-        }
-    }
-
     fn refused(&self, with: &str) {
-        let mut statistics = self.statistics.lock().unwrap();
-        *statistics.refusals.entry(with.to_owned()).or_default() += 1;
+        *self.statistics.lock().unwrap().1.entry(with.to_owned()).or_default() += 1;
     }
 }
 
-async fn work(mut client: Client, number: u32) -> Vec<Element> {
-    let mut elements = Vec::new();
+async fn work(mut client: Client, number: u32) {
     let shared = Arc::clone(&client.shared);
+    let writer = shared.ledger.writer(&format!("list {number}"), Mode::Append);
     for next in 0.. {
         if shared.stop.load(Ordering::Relaxed) {
             break;
         }
         drop(shared.is_idle.subscribe().wait_for(|is_idle| !is_idle).await);
-        let append = cmd("APPEND").arg(list(number, next)).arg(format!("{next},")).take();
-        let called = Instant::now();
-        let outcome = match client.ask(&append).await {
-            Outcome::Ok(_) => Outcome::Ok(()),
-            Outcome::Refused => Outcome::Refused,
-            Outcome::Unknown => Outcome::Unknown,
-        };
-        if outcome == Outcome::Ok(()) {
-            shared.acknowledged(called);
+        let write = writer.begin(Moment::now());
+        match client.ask(Cmd::new().arg(&write.request)).await {
+            Outcome::Ok(_) => write.acknowledge(Moment::now()),
+            Outcome::Refused => write.refuse(),
+            Outcome::Unknown => {}
         }
-        elements.push(Element {
-            client: number,
-            number: next,
-            outcome,
-        });
         let input = match next % 2 {
             0 => RegisterInput::Write(shared.registers.fresh_value()),
             _ => RegisterInput::Read,
@@ -208,7 +157,6 @@ async fn work(mut client: Client, number: u32) -> Vec<Element> {
         use_register(&mut client, number, input).await;
         tokio::time::sleep(CLIENT_PAUSE).await;
     }
-    elements
 }
 
 async fn use_register(client: &mut Client, number: u32, input: RegisterInput) {
@@ -226,42 +174,6 @@ async fn use_register(client: &mut Client, number: u32, input: RegisterInput) {
         Outcome::Refused => Outcome::Refused,
         Outcome::Unknown => Outcome::Unknown,
     });
-}
-
-/// Checks that each acknowledged element exists once, each element with an unknown outcome at most once, and no refused one.
-async fn check_lists(client: &mut Client, elements: &[Element]) {
-    for part in elements.chunk_by(|one, next| list_of(one) == list_of(next)) {
-        let request = cmd("GET").arg(list_of(&part[0])).take();
-        let found = until("a list is read", async || match client.ask(&request).await {
-            Outcome::Ok(value) => Some(redis::from_redis_value::<Option<String>>(value).unwrap()),
-            Outcome::Refused | Outcome::Unknown => None,
-        })
-        .await
-        .unwrap_or_default();
-        let found: Vec<&str> = found.split_terminator(',').collect();
-        for element in part {
-            let number = element.number.to_string();
-            let times = found.iter().filter(|found| **found == number).count();
-            let is_right = match element.outcome {
-                Outcome::Ok(()) => times == 1,
-                Outcome::Refused => times == 0,
-                Outcome::Unknown => times <= 1,
-            };
-            let (list, outcome) = (list_of(element), element.outcome);
-            assert!(
-                is_right,
-                "{number} is {times} times in {list}, and its outcome was {outcome:?}: {found:?}"
-            );
-        }
-    }
-}
-
-fn list_of(element: &Element) -> String {
-    list(element.client, element.number)
-}
-
-fn list(client: u32, number: u64) -> String {
-    format!("list {client} {}", number / LIST_ELEMENTS)
 }
 
 /// Client with one connection at a time. It follows redirections, and goes to the next node if one does not respond.

@@ -1,13 +1,13 @@
-//! Writers that remember the outcomes of their writes. Each has its own keys, which are written once, and a counter.
+//! Writers with the cluster client of redis-rs. Each sets new keys with the library's retries, and appends without them, in turn.
+//! They run only while the test waits for them, or in `run_while`.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::cell::Cell;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
 
 use redis::cluster_async::ClusterConnection;
-use redis::{RedisResult, cmd};
-use tokio::task::{JoinHandle, LocalSet};
+use redis::{AsyncCommands, Cmd, cmd};
+use tenure_probe::{Ledger, Mode, Moment, Writer};
+use tokio::task::{JoinSet, LocalSet};
 
 use super::{POLL_INTERVAL, Shards};
 use crate::support::wait::until_true;
@@ -15,58 +15,26 @@ use crate::support::wait::until_true;
 const WRITERS: usize = 4;
 
 /// Running writers.
+#[derive(Default)]
 pub(crate) struct Load {
-    acknowledged: Rc<Cell<u64>>,
+    pub(crate) ledger: Ledger,
     stop: Rc<Cell<bool>>,
-    writers: Vec<JoinHandle<Outcomes>>,
+    writers: JoinSet<()>,
     tasks: LocalSet,
-    longest_gap: Rc<Cell<Duration>>,
 }
-
-/// Outcomes of the writes of one writer.
-#[derive(Debug, Default)]
-struct Outcomes {
-    writer: usize,
-    /// Numbers of the keys whose writes were acknowledged.
-    written: BTreeSet<u64>,
-    /// Number of acknowledged increments of the counter, and of increments with an unknown outcome.
-    incremented: u64,
-    unknown: u64,
-}
-
-/// Outcomes of the writes of all writers.
-pub(crate) struct Written(Vec<Outcomes>);
 
 impl Load {
     pub(crate) async fn start(shards: &Shards) -> Self {
-        let load = Self {
-            acknowledged: Rc::default(),
-            stop: Rc::default(),
-            writers: Vec::new(),
-            tasks: LocalSet::new(),
-            longest_gap: Rc::default(),
-        };
-        let mut writers = Vec::new();
-        for writer in 0..WRITERS {
-            let client = shards.client().await;
-            let once = shards.client_without_retries().await;
-            writers.push(load.tasks.spawn_local(write(writer, client, once, load.handles())));
+        let mut load = Self::default();
+        for number in 0..WRITERS {
+            let writer = |mode| load.ledger.writer(&format!("{mode:?} {number}"), mode);
+            let clients = [
+                (writer(Mode::Set), shards.client().await),
+                (writer(Mode::Append), shards.client_without_retries().await),
+            ];
+            (load.writers).spawn_local_on(write(clients, Rc::clone(&load.stop)), &load.tasks);
         }
-        Self { writers, ..load }
-    }
-
-    fn handles(&self) -> Handles {
-        Handles {
-            acknowledged: Rc::clone(&self.acknowledged),
-            stop: Rc::clone(&self.stop),
-            longest_gap: Rc::clone(&self.longest_gap),
-            last: Rc::new(RefCell::new(Instant::now())),
-        }
-    }
-
-    /// Returns the number of acknowledged writes so far.
-    pub(crate) fn acknowledged(&self) -> u64 {
-        self.acknowledged.get()
+        load
     }
 
     /// Runs the load until another future has ended.
@@ -75,132 +43,44 @@ impl Load {
     }
 
     /// Runs the load until this many more writes are acknowledged.
-    pub(crate) async fn wait_for_writes(&self, more: u64) {
-        let enough = self.acknowledged() + more;
-        let writing = until_true("writes continue", async || self.acknowledged() >= enough);
+    pub(crate) async fn wait_for_writes(&self, more: usize) {
+        let enough = self.ledger.acknowledged() + more;
+        let writing = until_true("writes continue", async || self.ledger.acknowledged() >= enough);
         self.run_while(writing).await;
     }
 
-    /// Stops the writers, and returns the outcomes of their writes.
-    pub(crate) async fn stop(self) -> Written {
+    /// Stops the writers, and checks the data of the shards against the outcomes of their writes.
+    pub(crate) async fn check(self, shards: &Shards) {
+        let (ledger, mut client) = (self.stop().await, shards.client().await);
+        assert_eq!(ledger.check(async |key| Ok(client.get(key).await?)).await.unwrap(), []);
+    }
+
+    /// Stops the writers, and waits until the replica of the first shard passes the check.
+    pub(crate) async fn check_on_replica(self, shards: &Shards) {
+        let (ledger, mut replica) = (self.stop().await, shards.connection_to(1).await);
+        cmd("READONLY").exec_async(&mut replica).await.unwrap();
+        until_true("the replica catches up", async || {
+            let findings = ledger.check(async |key| Ok(replica.get(key).await?)).await;
+            findings.unwrap().is_empty()
+        })
+        .await;
+    }
+
+    async fn stop(self) -> Ledger {
         self.stop.set(true);
-        let all = self.tasks.run_until(futures::future::join_all(self.writers)).await;
-        println!(
-            "{} writes acknowledged, longest time of one writer without: {:?}",
-            self.acknowledged.get(),
-            self.longest_gap.get()
-        );
-        Written(all.into_iter().map(Result::unwrap).collect())
+        self.tasks.run_until(self.writers.join_all()).await;
+        println!("{} writes were acknowledged", self.ledger.acknowledged());
+        self.ledger
     }
 }
 
-struct Handles {
-    acknowledged: Rc<Cell<u64>>,
-    stop: Rc<Cell<bool>>,
-    longest_gap: Rc<Cell<Duration>>,
-    last: Rc<RefCell<Instant>>,
-}
-
-impl Handles {
-    fn acknowledge(&self) {
-        self.acknowledged.set(self.acknowledged.get() + 1);
-        let now = Instant::now();
-        let gap = now - self.last.replace(now);
-        self.longest_gap.set(self.longest_gap.get().max(gap));
-    }
-}
-
-async fn write(
-    writer: usize,
-    mut client: ClusterConnection,
-    mut once: ClusterConnection,
-    handles: Handles,
-) -> Outcomes {
-    let mut outcomes = Outcomes {
-        writer,
-        ..Outcomes::default()
-    };
-    let mut number = 0;
-    while !handles.stop.get() {
-        let set: RedisResult<()> = cmd("SET")
-            .arg(key(writer, number))
-            .arg(number)
-            .query_async(&mut client)
-            .await;
-        if set.is_ok() {
-            outcomes.written.insert(number);
-            handles.acknowledge();
-        }
-        number += 1;
-        let incremented: RedisResult<u64> = cmd("INCR").arg(counter(writer)).query_async(&mut once).await;
-        match incremented {
-            Ok(_) => {
-                outcomes.incremented += 1;
-                handles.acknowledge();
-            }
-            Err(_) => {
-                outcomes.unknown += 1;
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        }
-    }
-    outcomes
-}
-
-fn key(writer: usize, number: u64) -> String {
-    format!("writer {writer} key {number}")
-}
-
-fn counter(writer: usize) -> String {
-    format!("writer {writer} counter")
-}
-
-impl Written {
-    /// Checks the data of the shards against the outcomes of the writes.
-    pub(crate) async fn check(&self, shards: &Shards) {
-        let mut client = shards.client().await;
-        for outcomes in &self.0 {
-            for number in &outcomes.written {
-                let value: Option<u64> = cmd("GET")
-                    .arg(key(outcomes.writer, *number))
-                    .query_async(&mut client)
-                    .await
-                    .unwrap();
-                assert_eq!(
-                    value,
-                    Some(*number),
-                    "the write of writer {} was acknowledged",
-                    outcomes.writer
-                );
-            }
-            let value: u64 = cmd("GET")
-                .arg(counter(outcomes.writer))
-                .query_async(&mut client)
-                .await
-                .unwrap();
-            let possible = outcomes.incremented..=outcomes.incremented + outcomes.unknown;
-            assert!(
-                possible.contains(&value),
-                "counted {possible:?} times, and the counter says {value}"
-            );
-        }
-    }
-
-    /// Waits until the replica of the first shard has all acknowledged writes.
-    pub(crate) async fn check_on_replica(&self, shards: &Shards) {
-        let mut replica = shards.connection_to(1).await;
-        cmd("READONLY").query_async::<()>(&mut replica).await.unwrap();
-        for outcomes in &self.0 {
-            for number in &outcomes.written {
-                while cmd("GET")
-                    .arg(key(outcomes.writer, *number))
-                    .query_async::<Option<u64>>(&mut replica)
-                    .await
-                    .unwrap()
-                    != Some(*number)
-                {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
+async fn write(mut clients: [(Writer, ClusterConnection); 2], stop: Rc<Cell<bool>>) {
+    while !stop.get() {
+        for (writer, client) in &mut clients {
+            let write = writer.begin(Moment::now());
+            match Cmd::new().arg(&write.request).exec_async(client).await {
+                Ok(()) => write.acknowledge(Moment::now()),
+                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }
