@@ -47,7 +47,6 @@ RELATIONS = [
     ("/restore/plugins", "only with cluster"),
     ("/memory_bytes_max", "at least the memory that a shard begins with"),
     ("/name", "1 to 256 bytes"),
-    ("/user", "the name of a user"),
     ("/rules", ""),  # the grammar of ACL SETUSER
     ("/add_rules", ""),
     ("/expires_at", "a time in"),
