@@ -1,14 +1,165 @@
-//! Decoding of replies, for the command line, tests and the benchmark.
-//! Invalid bytes are an error, never a panic. The redis-protocol crate does the parsing. It stores maps and sets in
-//! hash tables, so their elements are in no particular order.
+//! Decoding of replies, and encoding of requests.
+//! The work is linear in the bytes, however many reads a reply arrives in, and values are built only when their reply is complete. The
+//! redis-protocol crate parses the scalars. It gets no aggregate, because it recurses without a limit, and no bulk string, because its
+//! length is known by then, and links between nodes would pay for it twice.
+
+use std::ops::Range;
+use std::slice::Iter;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use redis_protocol::resp2;
-use redis_protocol::resp2::types::BytesFrame as Resp2Frame;
-use redis_protocol::resp3;
-use redis_protocol::resp3::types::BytesFrame as Resp3Frame;
+use redis_protocol::resp3::decode::complete::decode_range;
+use redis_protocol::resp3::types::RangeFrame;
 
 use crate::Version;
+
+/// Size of a reply above which its buffer is not used again, in bytes.
+const RETAINED_BYTES: usize = 64 << 10;
+
+/// Decoder of the replies on one connection, which has to be closed after an error. Copies no strings.
+#[derive(Debug)]
+pub struct ReplyDecoder {
+    version: Version,
+    limits: ReplyLimits,
+    /// Bytes and elements of earlier replies, if they count.
+    spent: Option<(usize, usize)>,
+    input: BytesMut,
+    progress: Progress,
+}
+
+/// Limits of a reply.
+#[derive(Debug, Clone, Copy)]
+pub struct ReplyLimits {
+    /// Maximum size on the wire.
+    pub bytes: usize,
+    /// Maximum number of values, including the reply itself. Each takes far more memory than its bytes.
+    pub elements: usize,
+    /// Maximum nesting of aggregates. The type is small, so that recursion into a [`Value`] can't overflow the stack.
+    pub depth: u8,
+}
+
+/// Progress within an incomplete reply.
+#[derive(Debug, Default)]
+struct Progress {
+    frames: Vec<Frame>,
+    /// Sum of their elements.
+    announced: usize,
+    /// Offset of the next frame. Beyond the input while a string arrives.
+    at: usize,
+    /// Offset at which the search for the end of a line continues.
+    searched: usize,
+}
+
+/// Scalar, or head of an aggregate.
+#[derive(Debug)]
+struct Frame {
+    bytes: Range<usize>,
+    /// Offset of its second line.
+    body: usize,
+    elements: usize,
+}
+
+impl ReplyDecoder {
+    /// Creates a decoder with limits for each reply.
+    pub fn new(version: Version, limits: ReplyLimits) -> Self {
+        let (spent, input, progress) = Default::default();
+        Self {
+            version,
+            limits,
+            spent,
+            input,
+            progress,
+        }
+    }
+
+    /// Applies the limits of bytes and elements to all replies together.
+    pub fn in_total(mut self) -> Self {
+        self.spent = Some((0, 0));
+        self
+    }
+
+    /// Bytes that are not decoded yet. The caller only appends to them.
+    pub fn input(&mut self) -> &mut BytesMut {
+        &mut self.input
+    }
+
+    /// Lower bound of the number of bytes that an incomplete reply lacks.
+    pub fn missing(&self) -> usize {
+        self.progress.at.saturating_sub(self.input.len()).max(1)
+    }
+
+    /// Returns the next reply, or `None` if it is incomplete.
+    pub fn decode(&mut self) -> Result<Option<Value>, DecodeError> {
+        let (limits, progress, (bytes, elements)) = (self.limits, &mut self.progress, self.spent.unwrap_or_default());
+        let bytes_max = limits.bytes - bytes;
+        let input = self.input.get(..bytes_max).unwrap_or(&self.input);
+        while progress.frames.len() <= progress.announced || progress.at > input.len() {
+            if !progress.find_frame(input, self.version)? {
+                let fits = input.len() < bytes_max && progress.at <= bytes_max;
+                return fits.then_some(None).ok_or(DecodeError::Bytes(limits.bytes));
+            }
+            if progress.announced >= limits.elements - elements {
+                return Err(DecodeError::Elements(limits.elements));
+            }
+        }
+        let Progress { frames, at, .. } = std::mem::take(progress);
+        self.spent = self.spent.map(|_| (bytes + at, elements + frames.len()));
+        let reply = self.input.split_to(at).freeze();
+        // The rest is copied only if it is shorter, which keeps the work linear.
+        if at > RETAINED_BYTES.max(self.input.len()) {
+            self.input = BytesMut::from(&self.input[..]);
+        }
+        self.value(&reply, &mut frames.iter(), limits.depth).map(Some)
+    }
+
+    /// Builds the value that begins with the next frame, and may have `depth` levels.
+    fn value(&self, reply: &Bytes, frames: &mut Iter<'_, Frame>, depth: u8) -> Result<Value, DecodeError> {
+        let malformed = DecodeError::Malformed(self.version);
+        let Frame { bytes, body, elements } = frames.next().ok_or(malformed)?;
+        let aggregate = match &reply[bytes.clone()] {
+            b"$-1\r\n" | b"*-1\r\n" => return Ok(Value::Null),
+            [b'$', .., b'\r', b'\n'] => return Ok(Value::Bulk(reply.slice(*body..bytes.end - 2))),
+            [b'*', ..] => Value::Array,
+            [b'~', ..] => Value::Set,
+            [b'>', ..] => Value::Push,
+            [b'%', ..] => map,
+            frame => return scalar(reply, frame).ok_or(malformed),
+        };
+        let depth = depth.checked_sub(1).ok_or(DecodeError::Depth(self.limits.depth))?;
+        let values = (0..*elements).map(|_| self.value(reply, frames, depth));
+        values.collect::<Result<_, _>>().map(aggregate)
+    }
+}
+
+impl Progress {
+    /// Notes the next frame. Returns `false` if its first line is incomplete.
+    fn find_frame(&mut self, input: &[u8], version: Version) -> Result<bool, DecodeError> {
+        let (start, from, malformed) = (self.at, self.at.max(self.searched), DecodeError::Malformed(version));
+        let kind = match (input.get(start), version) {
+            (None, _) => return Ok(false),
+            (Some(kind @ (b'+' | b'-' | b':' | b'$' | b'*')), _) => kind,
+            (Some(kind @ (b'_' | b'#' | b',' | b'(' | b'!' | b'=' | b'%' | b'~' | b'>')), Version::Resp3) => kind,
+            _ => return Err(malformed),
+        };
+        let Some(found) = input[from..].windows(2).position(|pair| pair == b"\r\n") else {
+            self.searched = input.len() - 1;
+            return Ok(false);
+        };
+        let (line, body) = (&input[start + 1..from + found], from + found + 2);
+        let length = str::from_utf8(line).ok().and_then(|line| line.parse::<usize>().ok());
+        let (body_bytes, elements) = match kind {
+            b'$' | b'*' if version == Version::Resp2 && line == b"-1" => (0, 0),
+            b'$' | b'!' | b'=' => (length.ok_or(malformed)?.saturating_add(2), 0),
+            b'*' | b'~' | b'>' => (0, length.ok_or(malformed)?),
+            b'%' => (0, length.ok_or(malformed)?.saturating_mul(2)),
+            _ => (0, 0),
+        };
+        self.at = body.saturating_add(body_bytes);
+        self.announced = self.announced.saturating_add(elements);
+        let bytes = start..self.at;
+        self.frames.push(Frame { bytes, body, elements });
+        Ok(true)
+    }
+}
 
 /// A reply.
 #[derive(Debug, Clone, PartialEq)]
@@ -27,7 +178,7 @@ pub enum Value {
     Array(Vec<Value>),
     /// Map: pairs of key and value.
     Map(Vec<(Value, Value)>),
-    /// Set: replies in no particular order.
+    /// Set of replies.
     Set(Vec<Value>),
     /// Push message, sent without a request.
     Push(Vec<Value>),
@@ -42,39 +193,20 @@ pub enum Value {
 }
 
 /// Reason why bytes could not be decoded as a reply.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// Violation of the protocol.
-    #[error("the bytes are not a valid {version:?} reply")]
-    Malformed {
-        /// Expected version of the protocol.
-        version: Version,
-        /// Error of the parser.
-        source: redis_protocol::error::RedisProtocolError,
-    },
-    /// A frame that only clients send, or a part of a streamed reply.
-    #[error("a server does not reply with this type of frame")]
-    Unexpected,
-}
-
-/// Decodes the reply at the start of the buffer. Returns it with its length in bytes, or `None` if it is incomplete.
-pub fn decode(buffer: &Bytes, version: Version) -> Result<Option<(Value, usize)>, DecodeError> {
-    // Errors repeat arguments, which can be any bytes. The crate accepts only UTF-8 there.
-    if buffer.starts_with(b"-") {
-        let end = buffer.windows(2).position(|pair| pair == b"\r\n");
-        return Ok(end.map(|end| (Value::Error(buffer.slice(1..end)), end + 2)));
-    }
-    let malformed = |source| DecodeError::Malformed { version, source };
-    match version {
-        Version::Resp2 => match resp2::decode::decode_bytes(buffer).map_err(malformed)? {
-            Some((frame, bytes)) => Ok(Some((from_resp2(frame), bytes))),
-            None => Ok(None),
-        },
-        Version::Resp3 => match resp3::decode::complete::decode_bytes(buffer).map_err(malformed)? {
-            Some((frame, bytes)) => Ok(Some((from_resp3(frame)?, bytes))),
-            None => Ok(None),
-        },
-    }
+    /// Violation of the protocol, or an attribute or a streamed reply, which we never send.
+    #[error("the bytes are not a valid {0:?} reply")]
+    Malformed(Version),
+    /// Excess of [`ReplyLimits::bytes`].
+    #[error("the reply has more than {0} bytes")]
+    Bytes(usize),
+    /// Excess of [`ReplyLimits::elements`].
+    #[error("the reply has more than {0} elements")]
+    Elements(usize),
+    /// Excess of [`ReplyLimits::depth`].
+    #[error("the reply has more than {0} levels")]
+    Depth(u8),
 }
 
 /// Encodes a request as an array of bulk strings.
@@ -87,37 +219,26 @@ pub fn encode_request(args: &[&[u8]], out: &mut BytesMut) {
     }
 }
 
-fn from_resp2(frame: Resp2Frame) -> Value {
-    match frame {
-        Resp2Frame::SimpleString(text) => Value::Simple(text),
-        Resp2Frame::Error(text) => Value::Error(text.into_inner()),
-        Resp2Frame::Integer(number) => Value::Integer(number),
-        Resp2Frame::BulkString(bytes) => Value::Bulk(bytes),
-        Resp2Frame::Array(frames) => Value::Array(frames.into_iter().map(from_resp2).collect()),
-        Resp2Frame::Null => Value::Null,
-    }
+/// Parses a frame within `reply`. Takes ranges from the crate, whose other frames need UTF-8 in errors.
+#[allow(clippy::wildcard_enum_match_arm, reason = "the caller takes the others")]
+fn scalar(reply: &Bytes, frame: &[u8]) -> Option<Value> {
+    let text = |(start, end)| frame.get(start..end).map(|text| reply.slice_ref(text));
+    Some(match decode_range(frame).ok()??.0 {
+        // The crate skips any two bytes after a string.
+        _ if !frame.ends_with(b"\r\n") => return None,
+        RangeFrame::SimpleString { data, .. } => Value::Simple(text(data)?),
+        RangeFrame::SimpleError { data, .. } | RangeFrame::BlobError { data, .. } => Value::Error(text(data)?),
+        RangeFrame::Boolean { data, .. } => Value::Boolean(data),
+        RangeFrame::Null => Value::Null,
+        RangeFrame::Number { data, .. } => Value::Integer(data),
+        RangeFrame::Double { data, .. } => Value::Double(data),
+        RangeFrame::BigNumber { data, .. } => Value::BigNumber(text(data)?),
+        RangeFrame::VerbatimString { data, .. } => Value::Verbatim(text(data)?),
+        _ => return None,
+    })
 }
 
-fn from_resp3(frame: Resp3Frame) -> Result<Value, DecodeError> {
-    let all = |frames: Vec<Resp3Frame>| frames.into_iter().map(from_resp3).collect::<Result<Vec<_>, _>>();
-    Ok(match frame {
-        Resp3Frame::BlobString { data, .. } => Value::Bulk(data),
-        Resp3Frame::BlobError { data, .. } => Value::Error(data),
-        Resp3Frame::SimpleString { data, .. } => Value::Simple(data),
-        Resp3Frame::SimpleError { data, .. } => Value::Error(data.into_inner()),
-        Resp3Frame::Boolean { data, .. } => Value::Boolean(data),
-        Resp3Frame::Null => Value::Null,
-        Resp3Frame::Number { data, .. } => Value::Integer(data),
-        Resp3Frame::Double { data, .. } => Value::Double(data),
-        Resp3Frame::BigNumber { data, .. } => Value::BigNumber(data),
-        Resp3Frame::VerbatimString { data, .. } => Value::Verbatim(data),
-        Resp3Frame::Array { data, .. } => Value::Array(all(data)?),
-        Resp3Frame::Push { data, .. } => Value::Push(all(data)?),
-        Resp3Frame::Set { data, .. } => Value::Set(all(data.into_iter().collect())?),
-        Resp3Frame::Map { data, .. } => {
-            let pair = |(key, value)| Ok((from_resp3(key)?, from_resp3(value)?));
-            Value::Map(data.into_iter().map(pair).collect::<Result<_, DecodeError>>()?)
-        }
-        Resp3Frame::Hello { .. } | Resp3Frame::ChunkedString(_) => return Err(DecodeError::Unexpected),
-    })
+fn map(values: Vec<Value>) -> Value {
+    let mut values = values.into_iter();
+    Value::Map(std::iter::from_fn(|| values.next().zip(values.next())).collect())
 }

@@ -24,14 +24,14 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{BufMut, BytesMut};
 use futures::future::{AbortHandle, abortable};
 use futures::stream::{FuturesUnordered, StreamExt};
 use rustls_pki_types::ServerName;
 use sha2::{Digest, Sha256};
 use socket2::{SockRef, TcpKeepalive};
-use tenure_engine::{Args, Message, MessageKind};
-use tenure_resp::{Parsed, ReplyWriter, RequestError, RequestParser, Version};
+use tenure_engine::{Message, MessageKind};
+use tenure_resp::{DecodeError, ReplyDecoder, ReplyLimits, Value, Version, encode_request};
 use tenure_types::{Address, ClusterSpec, NodeId, StreamId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -252,7 +252,7 @@ enum LinkError {
     #[error("the replica sent something that isn't a message")]
     Unexpected,
     #[error(transparent)]
-    Protocol(#[from] RequestError),
+    Protocol(#[from] DecodeError),
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]
@@ -339,7 +339,8 @@ impl Peer {
             .map(|shard| shard.stream);
         let mut link = self.connect(replica, stream.ok_or(LinkError::Closed)?).await?;
         link.send(&[kind]).await?;
-        link.next(|words| words.iter().eq([CONFIRMATION]).then_some(())).await?;
+        link.next(|reply| (word(reply, 0)? == CONFIRMATION).then_some(()))
+            .await?;
         Ok(link)
     }
 
@@ -365,12 +366,17 @@ impl Peer {
             }
             None => Box::new(socket),
         };
+        let limits = ReplyLimits {
+            // The limit of requests may be raised while the link is open.
+            bytes: limit(ClusterSpec::REQUEST_BYTES_MAX) + HEAD_BYTES_MAX,
+            // A newer version may add words.
+            elements: 32,
+            depth: 1,
+        };
         Ok(Link {
             socket,
             secret: secret(&cluster, stream),
-            // The limit of requests may be raised while the link is open.
-            parser: RequestParser::new(limit(ClusterSpec::REQUEST_BYTES_MAX) + HEAD_BYTES_MAX),
-            input: BytesMut::new(),
+            decoder: ReplyDecoder::new(Version::Resp2, limits),
             budget: Rc::clone(budget),
             large: None,
             _connected: connected,
@@ -405,12 +411,11 @@ trait Socket: AsyncRead + AsyncWrite + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
 
-/// Open link. The messages on it have the form of requests.
+/// Open link.
 struct Link {
     socket: Box<dyn Socket>,
     secret: [u8; 32],
-    parser: RequestParser,
-    input: BytesMut,
+    decoder: ReplyDecoder,
     budget: Rc<Budget>,
     /// Memory for the large message that is being read.
     large: Option<Share>,
@@ -422,9 +427,7 @@ impl Link {
     async fn send(&mut self, arguments: &[&[u8]]) -> Result<(), LinkError> {
         let head: [&[u8]; 3] = [b"PUBSUB", b"RELAY", &self.secret];
         let mut request = BytesMut::new();
-        let mut writer = ReplyWriter::new(&mut request, Version::Resp2);
-        writer.array(head.len() + arguments.len());
-        head.iter().chain(arguments).for_each(|word| writer.bulk(word));
+        encode_request(&[&head, arguments].concat(), &mut request);
         self.socket.write_all(&request).await?;
         Ok(self.socket.flush().await?)
     }
@@ -436,13 +439,14 @@ impl Link {
         peer: &Peer,
         mut relation: &[u8],
     ) -> Result<Infallible, LinkError> {
-        let deliver = |words: Args<'_>| {
-            if words.get(0) == Some(CONFIRMATION) {
+        let deliver = |reply: &Value| {
+            let name = word(reply, 0)?;
+            if name == CONFIRMATION {
                 return Some(());
             }
             let kinds = [MessageKind::Plain, MessageKind::Sharded, MessageKind::Event];
-            let kind = kinds.into_iter().find(|kind| words.get(0) == Some(kind_name(*kind)))?;
-            let (channel, payload) = (words.get(1)?, words.get(2)?);
+            let kind = kinds.into_iter().find(|kind| name == kind_name(*kind))?;
+            let (channel, payload) = (word(reply, 1)?, word(reply, 2)?);
             here.get()
                 .frontend
                 .deliver([Message { kind, channel, payload }], Origin::Elsewhere);
@@ -463,44 +467,43 @@ impl Link {
         }
     }
 
-    /// Waits for the next array of words, and passes it to a function. That returns `None` if it expects other words.
-    async fn next<T>(&mut self, take: impl FnOnce(Args<'_>) -> Option<T>) -> Result<T, LinkError> {
+    /// Waits for the next reply, and passes it to a function. That returns `None` if it expects another one.
+    async fn next<T>(&mut self, take: impl FnOnce(&Value) -> Option<T>) -> Result<T, LinkError> {
         loop {
-            if let Some(error) = self.input.strip_prefix(b"-") {
+            if let Some(reply) = self.decoder.decode()? {
+                let _until_taken = self.large.take();
+                let Value::Error(error) = reply else {
+                    return take(&reply).ok_or(LinkError::Unexpected);
+                };
                 // After a comma, an older version repeats the arguments with the secret.
-                let text = error.split(|byte| b",\r".contains(byte)).next().unwrap_or_default();
+                let text = error.split(|byte| *byte == b',').next().unwrap_or_default();
                 return Err(LinkError::Refused(text.escape_ascii().to_string()));
             }
-            match self.parser.parse(&self.input)? {
-                Parsed::Request { consumed } => {
-                    let words = Args::new(self.parser.source(&self.input), self.parser.parts());
-                    let taken = take(words).ok_or(LinkError::Unexpected)?;
-                    self.input.advance(consumed);
-                    if self.large.take().is_some() {
-                        self.input = BytesMut::from(&self.input[..]);
-                    }
-                    return Ok(taken);
-                }
-                Parsed::TooLarge { .. } => return Err(LinkError::Unexpected),
-                Parsed::Empty { consumed } => self.input.advance(consumed),
-                Parsed::Incomplete { missing } => {
-                    // Subscribers take their messages before more arrive.
-                    tokio::task::yield_now().await;
-                    let bytes = self.input.len() + missing;
-                    if bytes > READ_BYTES {
-                        self.large = None;
-                        self.large = Some(self.budget.memory_bytes.take(bytes).ok_or(LinkError::NoMemory)?);
-                    }
-                    self.input.reserve(missing.max(READ_BYTES / 4));
-                    match self.socket.read_buf(&mut (&mut self.input).limit(READ_BYTES)).await {
-                        Ok(1..) => {}
-                        Err(error) if error.kind() != ErrorKind::UnexpectedEof => return Err(error.into()),
-                        Ok(0) | Err(_) => return Err(LinkError::Closed),
-                    }
-                }
+            // Subscribers take their messages before more arrive.
+            tokio::task::yield_now().await;
+            let (missing, input) = (self.decoder.missing(), self.decoder.input());
+            let bytes = input.len() + missing;
+            if bytes > READ_BYTES {
+                self.large = None;
+                self.large = Some(self.budget.memory_bytes.take(bytes).ok_or(LinkError::NoMemory)?);
+            }
+            input.reserve(missing.max(READ_BYTES / 4));
+            match self.socket.read_buf(&mut input.limit(READ_BYTES)).await {
+                Ok(1..) => {}
+                Err(error) if error.kind() != ErrorKind::UnexpectedEof => return Err(error.into()),
+                Ok(0) | Err(_) => return Err(LinkError::Closed),
             }
         }
     }
+}
+
+/// Returns a string in an array.
+fn word(reply: &Value, index: usize) -> Option<&[u8]> {
+    let Value::Array(words) = reply else { return None };
+    let Value::Bulk(word) = words.get(index)? else {
+        return None;
+    };
+    Some(word)
 }
 
 /// Link that counts as broken until this is dropped.

@@ -164,19 +164,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
     }
 }
 
+/// Encodes words as a request.
+pub fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
+    let mut bytes = bytes::BytesMut::new();
+    tenure_resp::encode_request(&Vec::from_iter(words.iter().map(W::as_ref)), &mut bytes);
+    bytes.into()
+}
+
 /// Encodes words, separated by spaces, as a request.
 pub fn request(words: &str) -> Vec<u8> {
-    let words: Vec<&str> = words.split(' ').collect();
-    let mut bytes = format!("*{}\r\n", words.len());
-    for word in words {
-        bytes.push_str(&format!("${}\r\n{word}\r\n", word.len()));
-    }
-    bytes.into_bytes()
+    encode(&Vec::from_iter(words.split(' ')))
 }
 
 /// Encodes the request to run a script without keys.
 pub fn eval(script: &str) -> Vec<u8> {
-    format!("*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n", script.len()).into_bytes()
+    encode(&["EVAL", script, "0"])
 }
 
 /// Key of all data nodes in tests.

@@ -9,7 +9,7 @@ use anyhow::Result;
 use bytes::BytesMut;
 use rustls_pki_types::ServerName;
 use tenure_identity::{Certificate, client_config};
-use tenure_resp::{Value, Version, decode, encode_request};
+use tenure_resp::{ReplyDecoder, ReplyLimits, Value, Version, encode_request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -17,8 +17,12 @@ use tokio_rustls::TlsConnector;
 
 /// Timeout of replies. Longer than a new primary holds them until the previous lease has expired.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum size of a reply.
-const REPLY_BYTES_MAX: usize = 64 << 10;
+/// Limits of a reply.
+const LIMITS: ReplyLimits = ReplyLimits {
+    bytes: 64 << 10,
+    elements: 64 << 10,
+    depth: 32,
+};
 
 /// Opens connections to one server.
 #[derive(Clone)]
@@ -95,16 +99,13 @@ impl Connection {
     async fn exchange(&mut self, request: &[u8]) -> io::Result<Value> {
         self.0.write_all(request).await?;
         self.0.flush().await?;
-        let mut received = Vec::new();
-        while received.len() <= REPLY_BYTES_MAX {
-            if self.0.read_buf(&mut received).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-            if let Some((reply, _)) = decode(&received.clone().into(), Version::Resp2).map_err(io::Error::other)? {
+        let mut decoder = ReplyDecoder::new(Version::Resp2, LIMITS);
+        while self.0.read_buf(decoder.input()).await? > 0 {
+            if let Some(reply) = decoder.decode().map_err(io::Error::other)? {
                 return Ok(reply);
             }
         }
-        Err(io::Error::other("the reply has more than 64 KiB"))
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
 }
 

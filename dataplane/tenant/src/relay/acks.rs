@@ -15,8 +15,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tenure_engine::Args;
 use tenure_ownership::Ticket;
+use tenure_resp::Value;
 use tenure_types::Address;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
@@ -156,11 +156,11 @@ impl Link {
     async fn ask(&mut self, offset: Offset) -> Result<Answer, LinkError> {
         let [losses, records] = [offset.losses, offset.records].map(|number| number.to_string());
         self.send(&[APPLIED, losses.as_bytes(), records.as_bytes()]).await?;
-        // An integer reads like an inline request.
-        let answer = |words: Args<'_>| match words.get(0)? {
-            b":1" => Some(Answer::Applied),
-            b":0" => Some(Answer::Behind),
-            b":-1" => Some(Answer::NoData),
+        #[allow(clippy::wildcard_enum_match_arm, reason = "no other reply is an answer")]
+        let answer = |reply: &Value| match reply {
+            Value::Integer(1) => Some(Answer::Applied),
+            Value::Integer(0) => Some(Answer::Behind),
+            Value::Integer(-1) => Some(Answer::NoData),
             _ => None,
         };
         self.next(answer).await

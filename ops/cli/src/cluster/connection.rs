@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::BytesMut;
 use clap::Args;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -18,17 +18,19 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tenure_admin::Cluster;
 use tenure_identity::{Certificate, client_config};
 use tenure_program::failure::{Exit, Failure, OrHint};
-use tenure_resp::{Value, Version, decode, encode_request};
+use tenure_resp::{ReplyDecoder, ReplyLimits, Value, Version, encode_request};
 
 use super::address::host_and_port;
 use super::password;
 
 /// Timeout of each step up to the login, and of [`Connection::ask`]. Longer than a failover, for which nodes hold new connections.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// Pause in the bytes of a reply after which they are decoded. Decoding after every read would take quadratic time.
-const PAUSE: Duration = Duration::from_millis(2);
-/// Maximum size of a reply.
-const REPLY_BYTES_MAX: usize = 2 << 30;
+/// Limits of a reply: as many elements as fit, and twice the depth that a script can return.
+const LIMITS: ReplyLimits = ReplyLimits {
+    bytes: 2 << 30,
+    elements: 1 << 30,
+    depth: u8::MAX,
+};
 
 /// Flags for the login to a cluster.
 #[derive(Args)]
@@ -61,8 +63,7 @@ pub(super) struct Connection {
     /// The socket of `stream`, for its timeout.
     socket: TcpStream,
     stream: Box<dyn Stream>,
-    /// Received bytes that are not decoded yet.
-    received: Bytes,
+    decoder: ReplyDecoder,
 }
 
 trait Stream: Read + Write {}
@@ -165,7 +166,7 @@ impl Login {
         Ok(Connection {
             socket,
             stream,
-            received: Bytes::new(),
+            decoder: ReplyDecoder::new(Version::Resp2, LIMITS),
         })
     }
 }
@@ -202,32 +203,19 @@ impl Connection {
     }
 
     fn receive_within(&mut self, timeout: Option<Duration>) -> anyhow::Result<Value> {
-        loop {
-            if let Some((reply, length)) = decode(&self.received, Version::Resp2)? {
-                self.received.advance(length);
-                return Ok(reply);
-            }
-            let (tried, mut bytes) = (self.received.len(), Vec::from(std::mem::take(&mut self.received)));
-            ensure!(tried <= REPLY_BYTES_MAX, "the reply has more than 2 GiB");
-            ensure!(
-                self.read(&mut bytes, timeout)? > 0,
-                "the server has closed the connection"
-            );
-            while bytes.len() < 2 * tried && self.read(&mut bytes, Some(PAUSE)).is_ok_and(|count| count > 0) {}
-            self.received = bytes.into();
-        }
-    }
-
-    /// Appends the next bytes, and returns their number: 0 at the end.
-    fn read(&mut self, bytes: &mut Vec<u8>, timeout: Option<Duration>) -> io::Result<usize> {
         self.socket.set_read_timeout(timeout)?;
         let mut chunk = [0; 16 << 10];
-        let count = match self.stream.read(&mut chunk) {
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => 0,
-            other => other.map_err(named)?,
-        };
-        bytes.extend_from_slice(&chunk[..count]);
-        Ok(count)
+        loop {
+            if let Some(reply) = self.decoder.decode()? {
+                return Ok(reply);
+            }
+            let count = match self.stream.read(&mut chunk) {
+                Err(error) if error.kind() == ErrorKind::UnexpectedEof => 0,
+                other => other.map_err(named)?,
+            };
+            ensure!(count > 0, "the server has closed the connection");
+            self.decoder.input().extend_from_slice(&chunk[..count]);
+        }
     }
 }
 

@@ -1,105 +1,75 @@
 //! Connection to a cluster that turns replies in RESP2 into JSON.
-//! A tenant's script chooses the replies. So their size and depth are limited, and they are read in one pass: the decoder of
-//! `dataplane/resp` has neither property.
+//! A tenant's script chooses the replies. So their size and depth are limited.
 
 use std::io::{Error, Result};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use bytes::BytesMut;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, Take};
+use tenure_resp::{DecodeError, ReplyDecoder, ReplyLimits, Value as Reply, Version, encode_request};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Maximum size of all replies on a connection.
-const REPLY_BYTES_MAX: u64 = 1 << 20;
-/// Maximum number of their elements. Each takes far more memory than its bytes.
-const ELEMENTS_MAX: usize = 20_000;
-/// Maximum nesting of lists.
-const DEPTH_MAX: usize = 32;
+/// Limits of all replies on a connection together.
+const LIMITS: ReplyLimits = ReplyLimits {
+    bytes: 1 << 20,
+    elements: 20_000,
+    depth: 32,
+};
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
 
 pub(super) struct Connection {
-    stream: Take<BufReader<Box<dyn Stream>>>,
-    elements_left: usize,
+    stream: Box<dyn Stream>,
+    decoder: ReplyDecoder,
 }
 
 impl Connection {
     pub(super) fn new(stream: impl Stream) -> Self {
-        let stream: Box<dyn Stream> = Box::new(stream);
-        Self {
-            stream: BufReader::new(stream).take(REPLY_BYTES_MAX),
-            elements_left: ELEMENTS_MAX,
-        }
+        let (stream, decoder) = (Box::new(stream), ReplyDecoder::new(Version::Resp2, LIMITS).in_total());
+        Self { stream, decoder }
     }
 
     /// Sends commands as a pipeline, and returns their replies.
     pub(super) async fn ask(&mut self, commands: &[Vec<Vec<u8>>]) -> Result<Vec<Value>> {
-        let mut bytes = Vec::new();
+        let (mut bytes, mut replies) = (BytesMut::new(), Vec::new());
         for words in commands {
-            bytes.extend(format!("*{}\r\n", words.len()).bytes());
-            for word in words {
-                bytes.extend([format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"].concat());
+            encode_request(&Vec::from_iter(words.iter().map(Vec::as_slice)), &mut bytes);
+        }
+        self.stream.write_all(&bytes).await?;
+        self.stream.flush().await?;
+        while replies.len() < commands.len() {
+            match self.decoder.decode() {
+                Ok(Some(reply)) => replies.push(to_json(&reply)),
+                Ok(None) if self.stream.read_buf(self.decoder.input()).await? > 0 => {}
+                Ok(None) => return Err(Error::other("the cluster has closed the connection")),
+                Err(DecodeError::Malformed(_)) => return Err(Error::other("a reply is not in RESP2")),
+                Err(_) => return Err(too_large()),
             }
         }
-        self.stream.get_mut().write_all(&bytes).await?;
-        self.stream.get_mut().flush().await?;
-        self.list(commands.len(), 0).await
+        Ok(replies)
     }
+}
 
-    async fn list(&mut self, count: usize, depth: usize) -> Result<Vec<Value>> {
-        self.elements_left = self.elements_left.checked_sub(count).ok_or_else(too_large)?;
-        if depth > DEPTH_MAX {
-            return Err(too_large());
-        }
-        let mut elements = Vec::new();
-        for _ in 0..count {
-            let mut line = Vec::new();
-            self.stream.read_until(b'\n', &mut line).await?;
-            let line = line.strip_suffix(b"\r\n").ok_or_else(|| self.ended())?;
-            let (kind, text) = line.split_first().ok_or_else(not_resp2)?;
-            let text = String::from_utf8_lossy(text);
-            let length = || text.parse::<usize>().map_err(|_| not_resp2());
-            elements.push(match kind {
-                b'+' => json!({ "status": text }),
-                b'-' => json!({ "error": text }),
-                b':' => text.parse::<i64>().map_err(|_| not_resp2())?.into(),
-                b'$' | b'*' if text == "-1" => Value::Null,
-                b'$' => self.string(length()?).await?,
-                b'*' => Box::pin(self.list(length()?, depth + 1)).await?.into(),
-                _ => return Err(not_resp2()),
-            });
-        }
-        Ok(elements)
-    }
-
-    async fn string(&mut self, length: usize) -> Result<Value> {
-        if length as u64 > self.stream.limit() {
-            return Err(too_large());
-        }
-        let mut bytes = vec![0; length + "\r\n".len()];
-        self.stream.read_exact(&mut bytes).await.map_err(|_| self.ended())?;
-        bytes.truncate(length);
-        let binary = |error: std::string::FromUtf8Error| json!({ "base64": BASE64_STANDARD.encode(error.as_bytes()) });
-        Ok(String::from_utf8(bytes).map_or_else(binary, Value::from))
-    }
-
-    fn ended(&self) -> Error {
-        match self.stream.limit() {
-            0 => too_large(),
-            _ => Error::other("the cluster has closed the connection"),
-        }
+#[allow(clippy::wildcard_enum_match_arm, reason = "RESP2 has no other types")]
+fn to_json(reply: &Reply) -> Value {
+    let binary = |bytes| json!({ "base64": BASE64_STANDARD.encode(bytes) });
+    match reply {
+        Reply::Simple(text) => json!({ "status": String::from_utf8_lossy(text) }),
+        Reply::Error(text) => json!({ "error": String::from_utf8_lossy(text) }),
+        Reply::Integer(number) => json!(number),
+        Reply::Bulk(bytes) => str::from_utf8(bytes).map_or_else(|_| binary(bytes), Value::from),
+        Reply::Array(replies) => replies.iter().map(to_json).collect(),
+        _ => Value::Null,
     }
 }
 
 fn too_large() -> Error {
+    let ReplyLimits { elements, depth, .. } = LIMITS;
     Error::other(format!(
-        "the replies have more than 1 MiB, {ELEMENTS_MAX} elements or {DEPTH_MAX} levels"
+        "the replies have more than 1 MiB, {elements} elements or {depth} levels"
     ))
-}
-
-fn not_resp2() -> Error {
-    Error::other("a reply is not in RESP2")
 }
 
 #[cfg(test)]
@@ -134,5 +104,13 @@ mod tests {
         ] {
             assert_eq!(read(reply).await, Err(too_large().to_string()));
         }
+    }
+
+    #[tokio::test]
+    async fn the_limits_apply_to_all_replies_together() {
+        let replies = std::io::Cursor::new(":1\r\n".repeat(20_001));
+        let mut connection = Connection::new(tokio::io::join(replies, tokio::io::sink()));
+        connection.ask(&vec![vec![]; 20_000]).await.unwrap();
+        assert!(connection.ask(&[vec![]]).await.is_err());
     }
 }

@@ -1,6 +1,6 @@
 //! Pub/sub and WAIT between the nodes of a cluster.
 
-use tenure_tenant::testing::relay_secret as secret;
+use tenure_tenant::testing::{encode, relay_secret as secret};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::*;
@@ -179,14 +179,7 @@ async fn a_link_needs_the_secret_of_its_shard_and_gets_nothing_but_messages() {
     let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let stream = layout.shards[0].stream;
-    let with = |secret: [u8; 32]| {
-        [
-            &b"*4\r\n$6\r\nPUBSUB\r\n$5\r\nRELAY\r\n$32\r\n"[..],
-            &secret,
-            b"\r\n$1\r\nx\r\n",
-        ]
-        .concat()
-    };
+    let with = |secret: [u8; 32]| encode(&[&b"PUBSUB"[..], b"RELAY", &secret, b"x"]);
     let other_seed = ClusterLayout {
         seed: 2,
         ..layout.clone()

@@ -15,7 +15,7 @@ use super::super::Connection;
 use crate::client::Client;
 use crate::layout::ClusterLayout;
 use crate::session::Table;
-use crate::testing::{Served, cluster, serve};
+use crate::testing::{Served, cluster, encode, serve};
 
 const STREAMS: u64 = 500;
 const REQUESTS_PER_STREAM: usize = 60;
@@ -143,14 +143,10 @@ fn request(random: &mut Random, specs: &[&'static Spec]) -> Vec<u8> {
     if random.below(20) == 0 {
         return [words.join(&b' '), b"\r\n".to_vec()].concat();
     }
-    let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
-        let long = random.below(500) == 0;
-        let word = if long { &[b'w'; 50_000] } else { word };
-        bytes.extend(format!("${}\r\n", word.len()).bytes());
-        bytes.extend([word, b"\r\n"].concat());
+    for word in words.iter_mut().filter(|_| random.below(500) == 0) {
+        *word = &[b'w'; 50_000];
     }
-    bytes
+    encode(&words)
 }
 
 fn damage(random: &mut Random, bytes: &mut Vec<u8>) {

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use crate::layout::ClusterLayout;
 use crate::session::Registered;
-use crate::testing::{Peer, Served, cluster, eval, request, serve, serve_peer, until};
+use crate::testing::{Peer, Served, cluster, encode, eval, request, serve, serve_peer, until};
 
 fn with(quota: Quota, max: u64) -> ClusterLayout {
     let mut cluster = cluster();
@@ -163,8 +163,7 @@ async fn strangers_neither_use_a_quota_nor_learn_it_and_links_of_replicas_do_not
 
     let mut link = served.connect().await;
     let secret = crate::relay::secret(&cluster, served.replica.stream());
-    let head = b"*4\r\n$6\r\nPUBSUB\r\n$5\r\nRELAY\r\n$32\r\n";
-    link.send([head, &secret[..], b"\r\n$1\r\nx\r\n"].concat()).await;
+    link.send(encode(&[&b"PUBSUB"[..], b"RELAY", &secret, b"x"])).await;
     link.expect("*1\r\n$5\r\nrelay\r\n").await;
     drop(first);
     until(|| served.replica.frontend.clients.len() == 1).await;

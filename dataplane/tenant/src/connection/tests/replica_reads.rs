@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 
 use super::handover::{on_two_nodes, until_read};
 use crate::forwarded::{ACCEPTED, Forwarded};
-use crate::testing::{LEASE, Peer, Served, eval, header, serve_peer, until};
+use crate::testing::{LEASE, Peer, Served, encode, eval, header, serve_peer, until};
 
 const READONLY: &str = "-READONLY You can't write against a read only replica.\r\n";
 const VALUE: &str = "$1\r\nv\r\n";
@@ -202,17 +202,9 @@ async fn a_moving_replica_that_wait_has_passed_over_serves_no_reads_without_thos
         moving.spec.replicas = 0;
         let secret = crate::relay::secret(&moving, served.replica.stream());
         served.replica.topology().set_layout(Arc::new(moving));
-        let rest = format!("\r\n$7\r\napplied\r\n$1\r\n0\r\n${}\r\n{records}\r\n", records.len());
+        let words = [&b"PUBSUB"[..], b"RELAY", &secret, b"applied", b"0", records.as_bytes()];
         let mut link = served.connect().await;
-        link.send(
-            [
-                b"*6\r\n$6\r\nPUBSUB\r\n$5\r\nRELAY\r\n$32\r\n",
-                &secret[..],
-                rest.as_bytes(),
-            ]
-            .concat(),
-        )
-        .await;
+        link.send(encode(&words)).await;
         link.expect(":-1\r\n").await;
         demote(&served, 1).await;
         assert_eq!(served.replica.accept_reader(), has_them);

@@ -5,7 +5,7 @@ use tenure_types::{ClusterSpec, EvictionPolicy};
 
 use crate::layout::ClusterLayout;
 use crate::testing::plugins::FakePlugin;
-use crate::testing::{LEASE, cluster, request, serve, serve_on_credit, serve_peer, until};
+use crate::testing::{LEASE, cluster, encode, request, serve, serve_on_credit, serve_peer, until};
 
 const ABORTED: &str = "-EXECABORT Transaction discarded because of previous errors.\r\n";
 
@@ -298,12 +298,7 @@ fn restore(key: &str, value: &[u8]) -> Vec<u8> {
     // Version of the format: 6.
     let mut payload = [value, b"\x06\x00"].concat();
     payload.extend_from_slice(&crc64(&payload).to_le_bytes());
-    let head = format!(
-        "*4\r\n$7\r\nRESTORE\r\n${}\r\n{key}\r\n$1\r\n0\r\n${}\r\n",
-        key.len(),
-        payload.len()
-    );
-    [head.as_bytes(), &payload, b"\r\n"].concat()
+    encode(&[b"RESTORE", key.as_bytes(), b"0", &payload])
 }
 
 /// Returns the checksum that Redis uses in its files.

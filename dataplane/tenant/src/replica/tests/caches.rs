@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use futures::StreamExt;
 use tenure_compat::{Script, seeds};
 use tenure_engine::Random;
-use tenure_resp::{Value, Version, decode, encode_request};
+use tenure_resp::{ReplyDecoder, ReplyLimits, Value, Version, encode_request};
 use tenure_types::{ClusterSpec, EvictionPolicy};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
@@ -48,16 +48,16 @@ impl Cache {
     async fn receive(&mut self) -> Vec<Value> {
         // Longer than the pause between two passes over expired keys.
         tokio::time::sleep(Duration::from_millis(250)).await;
-        let (mut input, mut replies) = (BytesMut::new(), Vec::new());
+        let (bytes, elements, depth) = (1 << 30, 1 << 20, 8);
+        let mut decoder = ReplyDecoder::new(Version::Resp3, ReplyLimits { bytes, elements, depth });
         let mut read = || {
-            tokio::task::unconstrained(self.socket.read_buf(&mut input))
+            tokio::task::unconstrained(self.socket.read_buf(decoder.input()))
                 .now_or_never()
                 .map(Result::unwrap)
         };
         while read() > Some(0) {}
-        let mut input = input.freeze();
-        while let Some((value, len)) = decode(&input, Version::Resp3).unwrap() {
-            input.advance(len);
+        let mut replies = Vec::new();
+        while let Some(value) = decoder.decode().unwrap() {
             if let Value::Push(words) = &value {
                 self.invalidate(&words[1]);
             } else {

@@ -14,6 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::replay::{Sent, assert_same_data, connect, generator, pass};
 use super::world::{Setup, World, run};
+use crate::testing::encode;
 
 /// Default number of sequences.
 const SEQUENCES: u64 = 40;
@@ -144,14 +145,6 @@ fn enlarge(mut words: Vec<Vec<u8>>, random: &mut Random) -> Vec<Vec<u8>> {
         words.splice(..0, ALLOW_OOM.map(Vec::from));
     }
     words
-}
-
-fn encode(words: &[Vec<u8>]) -> Vec<u8> {
-    let mut request = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
-        request.extend([format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"].concat());
-    }
-    request
 }
 
 /// Returns a command as a line, with the beginning and the length of long words.

@@ -1,8 +1,8 @@
-//! Requests in RESP, before and after a login.
+//! Requests in RESP, before and after a login, and replies.
 //! Checks that the result doesn't depend on how the bytes are split, and that each request is the same after it is encoded again.
 
 use bytes::BytesMut;
-use tenure_resp::{Parsed, RequestError, RequestParser, encode_request};
+use tenure_resp::{Parsed, ReplyDecoder, ReplyLimits, RequestError, RequestParser, Version, encode_request};
 
 use crate::{Target, pieces};
 
@@ -10,7 +10,7 @@ pub(crate) const TARGET: Target = Target {
     name: "resp",
     run,
     seeds,
-    words: "\r\n *1\r\n *-1\r\n $0\r\n $-1\r\n \\x00 \\\" \\' 16384 1048576 9223372036854775807 POST Host:",
+    words: "\r\n *1\r\n *-1\r\n $0\r\n $-1\r\n %1\r\n =5\r\ntxt: \\x00 \\\" \\' 16384 1048576 9223372036854775807 POST Host:",
 };
 
 const BYTES_MAX: usize = 1 << 20;
@@ -24,6 +24,9 @@ fn run(input: &[u8]) -> bool {
             parse([input], is_logged_in, bytes_max),
             parse(pieces(input), is_logged_in, bytes_max)
         );
+    }
+    for version in [Version::Resp2, Version::Resp3] {
+        assert_eq!(decode([input], version), decode(pieces(input), version));
     }
 
     let (mut requests, error) = parse([input], true, BYTES_MAX);
@@ -78,6 +81,17 @@ fn parse<'i>(
         assert!(parser.memory_bytes() <= 64 + 32 * arrived.len());
     }
     (requests, None)
+}
+
+/// Returns the first reply in bytes that arrive in these pieces. As text, because NaN differs from itself.
+fn decode<'i>(pieces: impl IntoIterator<Item = &'i [u8]>, version: Version) -> String {
+    let (bytes, elements, depth) = (1 << 10, 100, 8);
+    let mut decoder = ReplyDecoder::new(version, ReplyLimits { bytes, elements, depth });
+    let reply = pieces.into_iter().find_map(|piece| {
+        decoder.input().extend_from_slice(piece);
+        decoder.decode().transpose()
+    });
+    format!("{reply:?}")
 }
 
 fn seeds() -> Vec<Vec<u8>> {
