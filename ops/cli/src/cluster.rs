@@ -28,12 +28,12 @@ use tenure_program::failure::Failure;
 pub enum Cluster {
     /// Create a cluster.
     Create(create::Arguments),
-    /// Create a cluster from the data of another one at a point in time, of a deleted one, or from an RDB file.
+    /// Create a cluster from the data and settings of another one at a point in time, of a deleted one, or from an RDB file.
     ///
     /// Settings without a flag are those of the other cluster, apart from --archive-max, --tag and --deletion-protection. The new
     /// cluster needs at least as much memory.
     Restore(restore::Arguments),
-    /// Create a cluster from the current data of another one.
+    /// Create a cluster from the current data and settings of another one.
     ///
     /// Settings without a flag are those of the other cluster, apart from --archive-max, --tag and --deletion-protection. The new
     /// cluster needs at least as much memory.
