@@ -101,14 +101,16 @@ impl ReplyDecoder {
                 return Err(DecodeError::Elements(limits.elements));
             }
         }
-        let Progress { frames, at, .. } = std::mem::take(progress);
-        self.spent = self.spent.map(|_| (bytes + at, elements + frames.len()));
+        let at = progress.at;
+        self.spent = self.spent.map(|_| (bytes + at, elements + progress.frames.len()));
         let reply = self.input.split_to(at).freeze();
         // The rest is copied only if it is shorter, which keeps the work linear.
         if at > RETAINED_BYTES.max(self.input.len()) {
             self.input = BytesMut::from(&self.input[..]);
         }
-        self.value(&reply, &mut frames.iter(), limits.depth).map(Some)
+        let value = self.value(&reply, &mut self.progress.frames.iter(), limits.depth);
+        self.progress.reset();
+        value.map(Some)
     }
 
     /// Builds the value that begins with the next frame, and may have `depth` levels.
@@ -125,12 +127,22 @@ impl ReplyDecoder {
             frame => return scalar(reply, frame).ok_or(malformed),
         };
         let depth = depth.checked_sub(1).ok_or(DecodeError::Depth(self.limits.depth))?;
-        let values = (0..*elements).map(|_| self.value(reply, frames, depth));
-        values.collect::<Result<_, _>>().map(aggregate)
+        let mut values = Vec::with_capacity(*elements);
+        for _ in 0..*elements {
+            values.push(self.value(reply, frames, depth)?);
+        }
+        Ok(aggregate(values))
     }
 }
 
 impl Progress {
+    /// Prepares for the next reply. Keeps room for the frames of a short one.
+    fn reset(&mut self) {
+        self.frames.clear();
+        self.frames.shrink_to(16);
+        (self.announced, self.at, self.searched) = (0, 0, 0);
+    }
+
     /// Notes the next frame. Returns `false` if its first line is incomplete.
     fn find_frame(&mut self, input: &[u8], version: Version) -> Result<bool, DecodeError> {
         let (start, from, malformed) = (self.at, self.at.max(self.searched), DecodeError::Malformed(version));
@@ -145,7 +157,7 @@ impl Progress {
             return Ok(false);
         };
         let (line, body) = (&input[start + 1..from + found], from + found + 2);
-        let length = str::from_utf8(line).ok().and_then(|line| line.parse::<usize>().ok());
+        let length = length_of(line);
         let (body_bytes, elements) = match kind {
             b'$' | b'*' if version == Version::Resp2 && line == b"-1" => (0, 0),
             b'$' | b'!' | b'=' => (length.ok_or(malformed)?.saturating_add(2), 0),
@@ -236,6 +248,16 @@ fn scalar(reply: &Bytes, frame: &[u8]) -> Option<Value> {
         RangeFrame::VerbatimString { data, .. } => Value::Verbatim(text(data)?),
         _ => return None,
     })
+}
+
+/// Parses a length. `str::parse` would check the UTF-8 first, which links between nodes would pay for each message.
+fn length_of(digits: &[u8]) -> Option<usize> {
+    let add = |length: usize, digit: &u8| {
+        length
+            .checked_mul(10)?
+            .checked_add(char::from(*digit).to_digit(10)? as usize)
+    };
+    digits.first().and_then(|_| digits.iter().try_fold(0, add))
 }
 
 fn map(values: Vec<Value>) -> Value {
