@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use utoipa::openapi::schema::{Object, ObjectBuilder, SchemaFormat, SchemaType, Type};
 
 use crate::{ClusterMode, EvictionPolicy};
 
@@ -193,12 +194,27 @@ settings! {
     )]
     eviction_policy: String,
 
-    /// Labels to set, such as `{"team": "checkout"}`; `null` removes one. A cluster has at most 50. A key has 1 to 63 letters, digits and `-_./:`,
-    /// and a value at most 255 bytes without control characters. Default none, also for a restored cluster.
+    /// Labels to set. `None` removes one.
+    #[schema(schema_with = tags_schema)]
     tags: BTreeMap<String, Option<String>>,
 
     /// Whether requests to delete the cluster are refused. Default false, also for a restored cluster.
     deletion_protection: bool
+}
+
+/// Returns the schema of tags. An attribute can't give the keys of a map a format.
+fn tags_schema() -> Object {
+    let or_null = |kind| ObjectBuilder::new().schema_type(SchemaType::from_iter([kind, Type::Null]));
+    let format = |name: &str| Some(SchemaFormat::Custom(name.to_owned()));
+    let description = "Labels to set, such as `{\"team\": \"checkout\"}`; `null` removes one. A cluster has at most 50. A key has 1 to 63 letters, digits \
+        and `-_./:`, and a value at most 255 bytes without control characters. Default none, also for a restored cluster.";
+    or_null(Type::Object)
+        .description(Some(description))
+        .property_names(Some(
+            ObjectBuilder::new().schema_type(Type::String).format(format("tag-key")),
+        ))
+        .additional_properties(Some(or_null(Type::String).format(format("tag-value"))))
+        .build()
 }
 
 /// Error in the settings of a cluster.

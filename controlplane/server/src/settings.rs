@@ -11,8 +11,6 @@ use crate::snapshots::responding;
 use crate::view::View;
 
 const TAGS_MAX: usize = 50;
-const TAGS: &str =
-    "texts of up to 255 bytes without control characters, whose keys have 1 to 63 letters, digits and -_./:";
 
 /// Returns the cluster with the requested settings.
 pub(crate) fn changed(before: &Cluster, requested: &ClusterSettings) -> Result<Cluster, ApiError> {
@@ -69,9 +67,6 @@ pub(crate) fn changed(before: &Cluster, requested: &ClusterSettings) -> Result<C
     }
     keep_grown_memory(&mut after.spec, &old);
     for (key, value) in requested.tags.iter().flatten() {
-        if !is_tag(key, value.as_deref().unwrap_or_default()) {
-            return Err(ApiError::invalid_field("/tags", TAGS));
-        }
         match value {
             Some(value) => after.tags.insert(key.clone(), value.clone()),
             None => after.tags.remove(key),
@@ -158,12 +153,4 @@ pub(crate) async fn evicting_plugin(call: &Call, policy: Option<&str>) -> Result
 /// Returns the hash of a password, which is stored.
 pub(crate) fn hash(password: &str) -> [u8; 32] {
     Sha256::digest(password).into()
-}
-
-fn is_tag(key: &str, value: &str) -> bool {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
-    (1..=63).contains(&key.len())
-        && key.bytes().all(is_plain)
-        && value.len() <= 255
-        && !value.chars().any(char::is_control)
 }

@@ -82,20 +82,25 @@ pub(crate) const PATCH: Request = Request {
 };
 
 async fn patch(call: &Call) -> Result<Answer, ApiError> {
-    let requested: api::ClusterSettings = call.read().map_err(|error| {
-        // Unknown in this body, but not mistyped.
-        let fixed = error
-            .errors
-            .iter()
-            .find(|error| ["/tls", "/own_port"].contains(&&*error.field));
-        fixed
-            .map(|fixed| ApiError::invalid_field(&fixed.field, PART_OF_URL))
-            .unwrap_or(error)
-    })?;
+    let requested: api::ClusterSettings = call.read().map_err(name_fixed_fields)?;
     // Looked up first, so that a wrong name of a cluster is reported as such.
     call.cluster(&call.view)?;
     let policy = Policy::of(call, requested.eviction_policy.as_deref()).await?;
     decide(call, &policy, |_, before| settings::changed(before, &requested)).await
+}
+
+/// Says of the fields that only a new cluster has why they are refused. They are unknown here, but not mistyped.
+fn name_fixed_fields(mut error: ApiError) -> ApiError {
+    for field in &mut error.errors {
+        if ["/tls", "/own_port"].contains(&field.field.as_str()) {
+            error.detail = error.detail.replace(
+                &format!("{}: {}", field.field, field.rule),
+                &format!("{}: {PART_OF_URL}", field.field),
+            );
+            PART_OF_URL.clone_into(&mut field.rule);
+        }
+    }
+    error
 }
 
 pub(crate) const PUT: Request = Request {

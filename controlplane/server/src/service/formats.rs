@@ -61,6 +61,13 @@ const FORMATS: &[Format] = &[
          at most 255 characters",
         is_import,
     ),
+    ("tag-key", "1 to 63 letters, digits and -_./:", |text| {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
+        (1..=63).contains(&text.len()) && text.bytes().all(is_plain)
+    }),
+    ("tag-value", "up to 255 bytes without control characters", |text| {
+        text.len() <= 255 && !text.chars().any(char::is_control)
+    }),
     (
         "user-name",
         "1 to 256 bytes without spaces and control characters, and not . or ..",

@@ -102,10 +102,12 @@ fn allows(schema: &Value, value: &Value) -> bool {
                     && items.iter().all(|item| allows(&schema["items"], item))
             }
             Value::Object(object) => {
-                let of_map = Some(&schema["additionalProperties"]).filter(|values| values.is_object());
+                let is_entry = |(key, value): (&String, &Value)| {
+                    allows(&schema["propertyNames"], &json!(key)) && allows(&schema["additionalProperties"], value)
+                };
                 is("object")
                     && fields(schema).all(|(name, _)| allows_field(schema, name, object.get(name)))
-                    && of_map.is_none_or(|values| object.values().all(|value| allows(values, value)))
+                    && (!is_map(schema) || object.iter().all(is_entry))
             }
         }
     })
@@ -139,11 +141,9 @@ fn rule(schema: &Value, name: &str) -> String {
                     rule(&schema["items"], name)
                 )
             }
-            _ if schema["additionalProperties"].is_object() => {
-                format!(
-                    "an object in which each value is {}",
-                    rule(&schema["additionalProperties"], name)
-                )
+            _ if is_map(schema) => {
+                let [key, value] = ["propertyNames", "additionalProperties"].map(|part| rule(&schema[part], name));
+                format!("pairs of a key ({key}) and a value ({value})")
             }
             _ => format!("an object with {}", one_of(fields(schema).map(|(name, _)| name))),
         })
@@ -192,6 +192,11 @@ fn fields(schema: &Value) -> impl Iterator<Item = (&str, &Value)> {
     fields.map(|(name, field)| (name.as_str(), field))
 }
 
+/// Whether an object has any keys, and not fixed fields.
+fn is_map(schema: &Value) -> bool {
+    schema["additionalProperties"].is_object()
+}
+
 /// Returns the alternatives of a schema, or the schema itself.
 fn choices(schema: &Value) -> impl Iterator<Item = &Value> {
     each(schema.get("oneOf").unwrap_or(schema))
@@ -219,7 +224,7 @@ mod tests {
     #[test]
     fn all_invalid_fields_are_reported_with_the_rules_of_their_schemas() {
         let body = json!({
-            "name": "shop", "shard": 1, "shards": 501, "mode": "x", "memory_bytes": 1, "archive_bytes_max": -1, "tls": 1, "tags": {"a": 1},
+            "name": "shop", "shard": 1, "shards": 501, "mode": "x", "memory_bytes": 1, "archive_bytes_max": -1, "tls": 1, "tags": {"a b": "c"},
             "sleep_after_seconds": 0.5, "restore": {"a/b": 1, "lsns": {"0001": "x"}, "plugins": null}, "reader": null,
         });
         assert_eq!(
@@ -230,10 +235,10 @@ mod tests {
 /mode: standalone or cluster
 /password: 16 to 128 printable ASCII characters without spaces
 /restore/a~1b: unknown: expected at, cluster, lsns, plugins or rdb_file
-/restore/lsns: an object in which each value is a whole number from 0
+/restore/lsns: pairs of a key (a text) and a value (a whole number from 0)
 /shards: a whole number from 1 to 500
 /sleep_after_seconds: from 0 to 35 days, a whole number of seconds
-/tags: an object in which each value is a text
+/tags: pairs of a key (1 to 63 letters, digits and -_./:) and a value (up to 255 bytes without control characters)
 /tls: true or false"
         );
         for roles in [json!([]), json!(["log", "x"])] {
@@ -257,8 +262,7 @@ mod tests {
                 let is_known = |name| name == "int32" || name == "int64" || formats::find(name).is_some();
                 match keyword.as_str() {
                     "properties" => fields(schema).for_each(|(_, field)| visit(field)),
-                    "oneOf" | "items" | "additionalProperties" => each(value).for_each(visit),
-                    "propertyNames" => assert_eq!(*value, json!({"type": "string"})),
+                    "oneOf" | "items" | "propertyNames" | "additionalProperties" => each(value).for_each(visit),
                     "pattern" | "format" => assert!(schema["format"].as_str().is_some_and(is_known), "{schema}"),
                     other => assert!(CHECKED.split(' ').any(|known| known == other), "{other} in {schema}"),
                 }

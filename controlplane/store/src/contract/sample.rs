@@ -74,11 +74,9 @@ pub(super) fn cluster(number: u64) -> Cluster {
             archive_bytes_max: Some(6),
             connections_max: 5,
             clients_memory_bytes_max: Some(1 << 30),
-            sleep_after_seconds: None,
-            reader: false,
-            reader_port: None,
             memory_bytes_min: Some(1 << 20),
             memory_bytes_max: Some(1 << 40),
+            ..ClusterSpec::default()
         },
         seed: u64::MAX - number,
         users: vec![

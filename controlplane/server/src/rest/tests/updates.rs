@@ -128,6 +128,11 @@ async fn a_change_that_cannot_work_is_refused_with_its_figures_and_changes_nothi
             "none@1.0.0",
         ),
         (json!({"tls": false}), "invalid", "/tls: cannot be changed"),
+        (
+            json!({"own_port": false, "shards": 0}),
+            "invalid",
+            "the other value; /shards: ",
+        ),
     ];
     let before = platform.world().await;
     for (mut body, code, detail) in cases {
