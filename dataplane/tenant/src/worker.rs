@@ -104,7 +104,7 @@ pub(crate) struct ToHost {
 
 /// Stay of a replica on its worker, over all of its restarts. Tells the node when it ends.
 pub(crate) struct Hosted {
-    _worker: Arc<Worker>,
+    worker: Option<Arc<Worker>>,
     ended: Option<Reply<Unused>>,
     /// Entrance of a replica that was unused. Stays open until the replica has ended, so that its offers are repeated and not refused.
     unused: OnceLock<Entrance>,
@@ -151,7 +151,7 @@ impl ClusterConfig {
 impl Hosted {
     pub(crate) fn new(worker: Arc<Worker>, ended: Reply<Unused>) -> Arc<Self> {
         Arc::new(Self {
-            _worker: worker,
+            worker: Some(worker),
             ended: Some(ended),
             unused: OnceLock::new(),
         })
@@ -160,6 +160,8 @@ impl Hosted {
 
 impl Drop for Hosted {
     fn drop(&mut self) {
+        // First, so that a node that hears of the end finds no worker without a replica.
+        drop(self.worker.take());
         if let Some(ended) = self.ended.take().filter(|_| self.unused.get().is_some()) {
             // Fails if the node has stopped.
             let _ = ended.send(Unused);
