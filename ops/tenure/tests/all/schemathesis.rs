@@ -34,6 +34,8 @@ async fn schemathesis_finds_nothing() {
                 &format!("{url}/openapi.json"),
                 "--checks=all",
                 "--rate-limit=40/s",
+                // A change of users waits up to 12 s for nodes that other requests have revoked. The default is 10 s.
+                "--request-timeout=15",
                 "--phases",
                 phases,
             ])

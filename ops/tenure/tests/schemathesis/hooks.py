@@ -14,6 +14,7 @@ BY_STATE = {
     "no-room-to-move",  # 507
     "cluster-unreachable",  # 503, after other requests have revoked or restarted its nodes
     "log-unavailable",  # 503, the same for the log
+    "not-applied",  # 503, the same for a change of users
 }
 
 # Rules that compare a value with another one or with the state, that count bytes, or that have a grammar: the field, and a part of the rule.
