@@ -31,6 +31,7 @@ pub(crate) fn in_own_terms(problem: &Problem) -> String {
         let field = match field.as_str() {
             "/name" => "metadata.name".to_owned(),
             "/password" => "password in the Secret".to_owned(),
+            header if !header.starts_with('/') => header.to_owned(),
             path => {
                 let mut words = path.split('_').filter(|word| !["bytes", "seconds"].contains(word));
                 let first = words.next().unwrap_or_default();
@@ -257,11 +258,16 @@ mod tests {
 
     #[test]
     fn errors_name_the_fields_of_the_resource() {
-        let errors = ["/memory_bytes_max", "/sleep_after_seconds", "/restore/rdb_file"]
-            .map(|field| json!({"field": field, "rule": "x"}));
+        let errors = [
+            "/memory_bytes_max",
+            "/sleep_after_seconds",
+            "/restore/rdb_file",
+            "If-Match",
+        ]
+        .map(|field| json!({"field": field, "rule": "x"}));
         let problem =
             json!({"type": "", "title": "", "status": 400, "detail": "", "instance": "", "code": "", "errors": errors});
-        let expected = "spec.memoryMax: x; spec.sleepAfter: x; spec.restore.rdbFile: x";
+        let expected = "spec.memoryMax: x; spec.sleepAfter: x; spec.restore.rdbFile: x; If-Match: x";
         assert_eq!(in_own_terms(&serde_json::from_value(problem).unwrap()), expected);
     }
 
