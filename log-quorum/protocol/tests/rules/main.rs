@@ -2,23 +2,15 @@
 //! `random.rs` checks all rules together against a simple reference.
 
 // With `cfg(test)` clippy treats the helpers in these modules as tests, which may unwrap.
-#[cfg(test)]
+#![cfg(test)]
+
 mod append;
-#[cfg(test)]
 mod clearance;
-#[cfg(test)]
 mod fence;
-#[cfg(test)]
 mod lifecycle;
-#[cfg(test)]
 mod random;
-#[cfg(test)]
 mod reference;
-#[cfg(test)]
 mod release;
-#[cfg(test)]
 mod snapshot;
-#[cfg(test)]
 mod trim;
-#[cfg(test)]
 mod writer;
