@@ -14,8 +14,8 @@ use std::time::Instant;
 
 use tempfile::TempDir;
 use tenure_engine::{
-    DatabaseNumber, Effect, HashChange, Image, ImageOptions, Libraries, ListChange, ListEnd, Random, Score, SetChange,
-    SortedSetChange, rdb,
+    DatabaseNumber, Effect, HashChange, Image, ImageOptions, Libraries, ListChange, ListEnd, MetadataChange, Random,
+    Score, SetChange, SortedSetChange, rdb,
 };
 use tenure_types::{EvictionPolicy, WallTime};
 
@@ -381,23 +381,23 @@ fn libraries_of_functions_go_to_redis_and_come_back() {
     for (name, answer) in [("one", "1"), ("two", "2")] {
         let code = format!("#!lua name={name}\nredis.register_function('{name}', function() return {answer} end)");
         let (name, code) = (name.as_bytes(), code.as_bytes());
-        image.write(Effect::SetLibrary { name, code }).unwrap();
+        image.write_metadata(MetadataChange::SetLibrary { name, code }).unwrap();
     }
     let folder = file_of(&image);
     let mut server = Server::start(folder.path());
     let answers = |server: &mut Server| [&b"one"[..], b"two"].map(|name| server.run(&[b"FCALL", name, b"0"]));
     assert_eq!(answers(&mut server), [":1", ":2"], "loaded from a file");
     server.run(&[b"FUNCTION", b"FLUSH"]);
-    server.run(&[b"FUNCTION", b"RESTORE", &image.libraries().dump()]);
+    server.run(&[b"FUNCTION", b"RESTORE", &image.metadata().libraries.dump()]);
     assert_eq!(answers(&mut server), [":1", ":2"], "restored from a payload");
 
     server.run(&[b"SAVE"]);
     let (mut copy, file) = (new_image(), File::open(folder.path().join("dump.rdb")).unwrap());
     rdb::read(file, &mut copy, |_, _| true).unwrap();
-    assert_eq!(copy.libraries(), image.libraries());
+    assert_eq!(copy.metadata().libraries, image.metadata().libraries);
     assert_eq!(
         Libraries::of_dump(&server.run_for_bytes(&[b"FUNCTION", b"DUMP"])).unwrap(),
-        *image.libraries()
+        image.metadata().libraries
     );
 }
 

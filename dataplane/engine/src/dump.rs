@@ -30,10 +30,9 @@ use crc::{CRC_64_REDIS, Crc, Table};
 
 pub(crate) use input::{Input, Prefix};
 pub(crate) use layout::{FieldExpiries, Layout, Packing, Scores, StreamVersion};
-pub(crate) use libraries::put_libraries;
 pub(crate) use lzf::unpack;
 pub(crate) use metadata::{skip_key_metadata, skip_module_data};
-pub(crate) use output::{Output, put_length, put_number, put_plain_string, put_string};
+pub(crate) use output::{Output, put_fact, put_length, put_number, put_plain_string, put_string};
 use reader::Reader;
 pub(crate) use template::{Template, Templated};
 pub(crate) use version::version_of;

@@ -12,7 +12,7 @@ use tenure_types::WallTime;
 pub(crate) use encoding::{Decoder, Encoded, encoded, encoded_choice, encoded_struct};
 
 use crate::types::Change;
-use crate::{BitOperation, Combination, DatabaseNumber, DumpError, EventClasses, ListEnd, Operation, Score};
+use crate::{BitOperation, Combination, DatabaseNumber, DumpError, ListEnd, MetadataChange, Operation, Score};
 
 encoded! {
     /// Change of the data.
@@ -155,24 +155,6 @@ encoded! {
             /// Number of the other one.
             other: DatabaseNumber,
         } = 83,
-        /// Adds a library of functions, or replaces its code. Before, a command parses its first line and calls
-        /// [`Libraries::admit`](crate::Libraries::admit): files contain only the code, and are loaded by the same rules.
-        SetLibrary {
-            /// Name of the library, as in its first line.
-            name: &'a [u8],
-            /// The code, with its first line.
-            code: &'a [u8],
-        } = 84,
-        /// Removes a library of functions.
-        RemoveLibrary {
-            /// Name of the library.
-            name: &'a [u8],
-        } = 85,
-        /// Changes the setting `notify-keyspace-events`.
-        Notify {
-            /// Events that are published from now on.
-            classes: EventClasses,
-        } = 86,
         /// Replaces the value of a key by a bitwise combination of strings. Removes the key if all of them are empty.
         StoreBits {
             /// The key that is written; may be one of the sources.
@@ -204,22 +186,9 @@ encoded! {
             /// Whether their order is reversed.
             is_reversed: bool,
         } = 89,
-        /// Stores a script as the newest, and removes the oldest others while all are too large.
-        StoreScript {
-            /// SHA-1 of the code, in hexadecimal digits.
-            name: &'a [u8],
-            /// The code.
-            code: &'a [u8],
-            /// Maximum size of all stored scripts, in bytes.
-            bytes_max: u64,
-        } = 90,
-        /// Removes all stored scripts.
-        ClearScripts = 91,
-        /// Ends the stream: its slots pass to new shards. No effect follows.
-        Seal {
-            /// Number of the resharding, by which its new shards recognise the seal.
-            plan: u64,
-        } = 92,
+        _ =>
+        /// Changes the metadata.
+        Metadata(MetadataChange<'a>),
     }
 }
 
@@ -267,7 +236,7 @@ pub(crate) fn in_memory(number: u64) -> usize {
 pub struct Applied {
     /// New fields of a hash, members of a set or sorted set, elements of a list, entries of a stream; or 1 for a new key with a string.
     pub added: usize,
-    /// Removed fields of a hash, members of a set or sorted set, elements of a list, entries of a stream or group; or removed keys.
+    /// Removed fields of a hash, members of a set or sorted set, elements of a list, entries of a stream or group; or removed keys, libraries or scripts.
     pub removed: usize,
 }
 

@@ -25,7 +25,6 @@ use tenure_types::{Epoch, EvictionPolicy, PolicyKind, WallTime};
 pub use self::changed::{ChangedKey, ChangedKeys};
 pub(crate) use self::expire::Clock;
 pub use self::inherit::{InheritError, Parent};
-use self::sample::Recording;
 use self::undo::Undo;
 pub(crate) use self::write::Events;
 use crate::event::Event;
@@ -34,8 +33,8 @@ use crate::keyspace::{Entry, KeyPosition, Keyspace, PREFETCHED_MAX, Usage};
 use crate::rdb::Export;
 use crate::slices::{self, OpenTurn};
 use crate::{
-    CommandError, DatabaseNumber, Effect, EffectError, Effects, EventClasses, Libraries, Messages, Random,
-    StoredScripts, ValueRef,
+    Cause, CommandError, DatabaseNumber, Effect, EffectError, Effects, Lookups, Messages, Metadata, Observer,
+    Observers, Random, ValueRef,
 };
 
 /// Maximum bytes before the key in an encoded [`Effect::Remove`], with an [`Effect::Select`] before it.
@@ -53,7 +52,7 @@ const EXPIRIES_SAMPLED: usize = 64;
 pub struct ImageOptions {
     /// Seed of the cluster for hashes of keys. The same on all of its nodes, and secret.
     pub seed: u64,
-    /// Bytes of memory that keys, libraries and scripts may take before the policy evicts some keys. `None`: no limit.
+    /// Bytes of memory that keys and metadata may take before the policy evicts some keys. `None`: no limit.
     pub memory_bytes_max: Option<usize>,
     /// Eviction policy.
     pub policy: EvictionPolicy,
@@ -76,15 +75,6 @@ pub enum Mode {
     Replica,
 }
 
-/// Keys that were looked up or changed since [`Image::forget_lookups`].
-#[derive(Debug, Clone, Default)]
-pub struct Lookups {
-    /// Positions of the keys in the order of access. A position may repeat.
-    pub keys: Vec<KeyPosition>,
-    /// Whether the command depends on all keys, or has changed all keys.
-    pub all: bool,
-}
-
 /// Counters since the image was created, or since [`Image::forget_stats`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Stats {
@@ -104,13 +94,8 @@ pub struct Stats {
 #[derive(Debug)]
 pub struct Image {
     keyspace: Keyspace,
-    libraries: Libraries,
-    scripts: StoredScripts,
-    /// Setting `notify-keyspace-events`. Part of the data, so that it survives a failover.
-    event_classes: EventClasses,
-    /// See [`Image::seal`].
-    seal: Option<u64>,
-    /// Memory of the libraries and scripts of the [`Parent`]s that have not been joined yet.
+    metadata: Metadata,
+    /// Memory of the metadata of the [`Parent`]s that have not been joined yet.
     parents_bytes: usize,
     messages: Messages,
     options: ImageOptions,
@@ -118,9 +103,6 @@ pub struct Image {
     /// Time of this turn, or of the newest record that was replayed since. Moves back only by more than [`SKEW_MAX_MILLIS`].
     now: WallTime,
     lookups: Lookups,
-    written: Lookups,
-    /// See [`Image::record_changed_keys`].
-    changed: Option<ChangedKeys>,
     /// Whether this command has treated a stored field or key as missing because it is expired.
     has_hidden: Cell<bool>,
     /// Last key whose use this command has counted: a write to it is not counted as a second use.
@@ -145,10 +127,6 @@ pub struct Image {
     undo: Option<Box<Undo>>,
     /// Slices that were replayed of a turn whose last slice has not arrived. The data doesn't contain them yet.
     open: Option<OpenTurn>,
-    /// See [`Image::begin_export`].
-    export: Option<Box<Export>>,
-    /// See [`Image::take_sample`].
-    sample: Option<Box<Recording>>,
     /// See [`Image::unpacked_bytes`].
     unpacked_bytes: usize,
     /// Memory that effects have left behind which were tried and undone above the ceiling, in bytes.
@@ -181,18 +159,13 @@ impl Image {
         keyspace.set_queues(queues(Method::of(options.policy), options.policy), now);
         Self {
             keyspace,
-            libraries: Libraries::default(),
-            scripts: StoredScripts::default(),
-            event_classes: EventClasses::default(),
-            seal: None,
+            metadata: Metadata::default(),
             parents_bytes: 0,
             messages: Messages::default(),
             options,
             mode: Mode::Replica,
             now,
             lookups: Lookups::default(),
-            written: Lookups::default(),
-            changed: None,
             has_hidden: Cell::new(false),
             used: None,
             counts_hits: true,
@@ -206,8 +179,6 @@ impl Image {
             random: Random::new(options.seed),
             undo: None,
             open: None,
-            export: None,
-            sample: None,
             unpacked_bytes: 0,
             leaked_bytes: 0,
             discard: drop,
@@ -268,6 +239,14 @@ impl Image {
         outcome
     }
 
+    /// Runs a function whose changes of keys have this cause.
+    fn because<R>(&mut self, cause: Cause, run: impl FnOnce(&mut Self) -> R) -> R {
+        let outer = std::mem::replace(&mut self.keyspace.cause, cause);
+        let outcome = run(self);
+        self.keyspace.cause = outer;
+        outcome
+    }
+
     /// Time of this turn.
     pub fn now(&self) -> WallTime {
         self.now
@@ -278,29 +257,37 @@ impl Image {
         &self.keyspace
     }
 
-    /// Libraries of functions. A command whose reply depends on them must call [`Image::look_at_metadata`] too.
-    pub fn libraries(&self) -> &Libraries {
-        &self.libraries
+    /// Data besides keys. A command whose reply depends on it must call [`Image::look_at_metadata`] too.
+    pub fn metadata(&self) -> &Metadata {
+        &self.metadata
     }
 
-    /// Scripts of SCRIPT LOAD. A command whose reply says that one is stored must call [`Image::look_at_metadata`] too.
-    pub fn scripts(&self) -> &StoredScripts {
-        &self.scripts
+    /// Observers of the keys.
+    #[inline]
+    pub fn observers(&mut self) -> &mut Observers {
+        &mut self.keyspace.observers
     }
 
-    /// Plan of the seal that has ended the stream, if there is one. A sealed image is never served.
-    pub fn seal(&self) -> Option<u64> {
-        self.seal
+    /// Runs a function on the observer of a type, if there is one, while it can read the image.
+    #[inline]
+    pub fn with_observer<T: Observer, R>(&mut self, run: impl FnOnce(&mut T, &Self) -> R) -> Option<R> {
+        if self.keyspace.observers.is_empty() {
+            return None;
+        }
+        self.lend_observer(run)
     }
 
-    /// Digest of all data, without access data: keys with their databases, values and expiries, libraries, scripts, settings and the seal.
+    #[inline(never)]
+    fn lend_observer<T: Observer, R>(&mut self, run: impl FnOnce(&mut T, &Self) -> R) -> Option<R> {
+        let mut observer = self.observers().remove()?;
+        let outcome = run(&mut observer, self);
+        self.observers().insert(observer);
+        Some(outcome)
+    }
+
+    /// Digest of all data, without access data: keys with their databases, values and expiries, and the metadata.
     pub fn digest(&self) -> u64 {
-        let metadata = self.libraries.revision().wrapping_add(self.event_classes.digest());
-        self.keyspace
-            .digest()
-            .wrapping_add(metadata)
-            .wrapping_add(self.scripts.digest())
-            .wrapping_add(self.seal.map_or(0, |plan| !plan))
+        self.keyspace.digest().wrapping_add(self.metadata.digest())
     }
 
     /// Options of the image.
@@ -317,6 +304,7 @@ impl Image {
     #[inline]
     pub(crate) fn entry_with_clock(&mut self, key: &[u8]) -> Result<(Option<&Entry>, Clock<'_>), CommandError> {
         self.used = self.look_up(key)?;
+        self.sample_use(key);
         let usage = Usage {
             tracking: self.tracking(),
             now: self.now,
@@ -329,11 +317,6 @@ impl Image {
         match found {
             Some(_) => self.stats.hits += u64::from(self.counts_hits),
             None => self.stats.misses += u64::from(self.counts_hits),
-        }
-        if let Some(sample) = &mut self.sample
-            && let Some(position) = self.lookups.keys.last()
-        {
-            sample.note_used(*position, found.is_some());
         }
         Ok((found, Clock::new(self.now, &self.has_hidden)))
     }
@@ -433,7 +416,7 @@ impl Image {
         match self.mode {
             Mode::Overdrawn if outgrows_record => return Err(CommandError::NoCreditToExpire),
             Mode::Primary | Mode::Overdrawn => {
-                self.write_removal(Event::EXPIRED, Effect::Remove { key });
+                self.write_removal(Cause::Expiry, Event::EXPIRED, Effect::Remove { key });
                 self.stats.expired += 1;
             }
             Mode::Starved => return Err(CommandError::NoCreditToExpire),
@@ -457,7 +440,7 @@ impl Image {
         self.lookups.all = true;
     }
 
-    /// Records that the reply depends on libraries, scripts or settings.
+    /// Records that the reply depends on the metadata.
     pub fn look_at_metadata(&mut self) {
         self.lookups.keys.push(KeyPosition::METADATA);
     }
@@ -540,17 +523,15 @@ impl Image {
 
     /// Keys changed since [`Image::forget_lookups`].
     pub fn written(&self) -> &Lookups {
-        &self.written
+        &self.keyspace.written
     }
 
     /// Resets the recorded lookups and changes. Called before each command.
     pub fn forget_lookups(&mut self) {
         self.used = None;
         self.has_hidden.set(false);
-        if let Some(sample) = &mut self.sample {
-            sample.forget_used();
-        }
-        for notes in [&mut self.lookups, &mut self.written] {
+        self.forget_sampled_uses();
+        for notes in [&mut self.lookups, &mut self.keyspace.written] {
             notes.keys.clear();
             notes.all = false;
         }

@@ -1,6 +1,7 @@
 //! Keys of one shard.
 //! Guarantees that no operation stalls, however many keys there are and however unevenly they are distributed over the slots; that their
-//! memory is known to the byte, including what the allocator adds; and that an idle keyspace takes less than a kilobyte.
+//! memory is known to the byte, including what the allocator adds; that an idle keyspace takes less than a kilobyte; and that its
+//! [`Observer`]s see every change.
 //! Leaves to [`crate::Image`]: which changes are allowed, and to log them.
 //!
 //! Each of the 16 databases has a table of its own, so an entry needn't know its database, and removing or swapping databases takes the same
@@ -11,6 +12,7 @@ mod database;
 mod digest;
 mod entry;
 mod object;
+mod observer;
 mod position;
 mod queued;
 #[cfg(test)]
@@ -21,15 +23,17 @@ use std::time::Duration;
 pub(crate) use block::Stored;
 pub use database::{Database, DatabaseNumber};
 pub use entry::Entry;
+pub(crate) use observer::Edit;
+pub use observer::{Cause, Observed, Observer, Observers};
 use position::hash_of;
-pub use position::{KeyPosition, KeyPositionMap};
+pub use position::{KeyPosition, KeyPositionMap, Lookups};
 use queued::Queued;
 use tenure_types::WallTime;
 
 use crate::collections::memory::class_bytes;
 use crate::collections::split_table::SplitTable;
 use crate::eviction::{Access, Candidate, Guest, Keys, Moved, QueuePolicy, Tracking};
-use crate::{Cursor, Random, Slots};
+use crate::{Cursor, Hash, HashField, Random, Slots};
 
 /// Number of keys whose names are copied at once when slots are removed.
 const DRAINED_AT_ONCE: usize = 4096;
@@ -41,7 +45,7 @@ const SAMPLES_BEFORE_QUEUES: usize = 5;
 pub(crate) const PREFETCHED_MAX: usize = 16;
 
 /// Keys of one shard, with their values.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Keyspace {
     seed: u64,
     /// Keys of each database, up to the last one that has any. The first table always exists.
@@ -50,6 +54,13 @@ pub struct Keyspace {
     selected: DatabaseNumber,
     /// Queues of the keys, for the policies that need them.
     queued: Option<Box<Queued>>,
+    /// See [`Keyspace::pass_time`].
+    now: WallTime,
+    /// Reason for the changes that are made now.
+    pub(crate) cause: Cause,
+    /// Keys that were changed since the image last cleared this, for hazards and watches.
+    pub(crate) written: Lookups,
+    pub(crate) observers: Observers,
 }
 
 /// Data that the use of a key is recorded with.
@@ -78,6 +89,10 @@ impl Keyspace {
             tables: vec![SplitTable::new(seed)],
             selected: DatabaseNumber::FIRST,
             queued: None,
+            now: WallTime::from_unix_millis(0),
+            cause: Cause::Write,
+            written: Lookups::default(),
+            observers: Observers::default(),
         }
     }
 
@@ -233,18 +248,8 @@ impl Keyspace {
         }
     }
 
-    /// Changes a key's entry, if it exists.
-    pub(crate) fn change<R>(
-        &mut self,
-        position: KeyPosition,
-        key: &[u8],
-        change: impl FnOnce(&mut Entry) -> R,
-    ) -> Option<R> {
-        self.change_with(position, key, None, change)
-    }
-
-    /// Does the same. If `usage` is given, records that the change uses the key.
-    pub(crate) fn change_with<R>(
+    /// Changes a key's entry, if it exists. If `usage` is given, records that the change uses the key.
+    fn change<R>(
         &mut self,
         position: KeyPosition,
         key: &[u8],
@@ -279,7 +284,7 @@ impl Keyspace {
     }
 
     /// Adds a key that doesn't exist yet.
-    pub(crate) fn insert(&mut self, position: KeyPosition, mut entry: Entry) {
+    fn insert(&mut self, position: KeyPosition, mut entry: Entry) {
         if let Some(queued) = &mut self.queued {
             queued.insert(position, &mut entry);
         }
@@ -289,7 +294,7 @@ impl Keyspace {
         }
     }
 
-    pub(crate) fn remove(&mut self, position: KeyPosition, key: &[u8]) -> Option<Entry> {
+    fn remove(&mut self, position: KeyPosition, key: &[u8]) -> Option<Entry> {
         let table = self.table_mut(position)?;
         let entry = table.remove(position.hash(), |entry| entry.key() == key)?;
         if table.len() == 0 {
@@ -317,16 +322,6 @@ impl Keyspace {
         entry.access() == Access::in_queue(record) && hash_of(entry.key(), seed) == position.hash()
     }
 
-    /// Stores an entry under its key in the selected database, and replaces the existing one.
-    pub(crate) fn put(&mut self, entry: Entry) {
-        let position = self.position(entry.key());
-        if self.get(position, entry.key()).is_none() {
-            return self.insert(position, entry);
-        }
-        let key: Box<[u8]> = entry.key().into();
-        self.change(position, &key, |old| *old = entry);
-    }
-
     /// Whether a database has a key in these slots.
     pub(crate) fn has_any(&self, database: DatabaseNumber, slots: &Slots) -> bool {
         slots.ranges().any(|range| {
@@ -339,7 +334,12 @@ impl Keyspace {
     }
 
     /// Removes the keys of these slots from a database, and passes their entries to `take`.
-    pub(crate) fn drain(&mut self, database: DatabaseNumber, slots: &Slots, mut take: impl FnMut(KeyPosition, Entry)) {
+    pub(crate) fn drain(
+        &mut self,
+        database: DatabaseNumber,
+        slots: &Slots,
+        mut take: impl FnMut(KeyPosition, &[u8], Entry),
+    ) {
         for range in slots.ranges() {
             let mut from = Some(Cursor::START);
             while let Some(cursor) = from {
@@ -348,8 +348,8 @@ impl Keyspace {
                 from = (self.database(database)).scan_slots(range.clone(), cursor, DRAINED_AT_ONCE, see);
                 for key in keys {
                     let position = KeyPosition::of(hash_of(&key, self.seed), database);
-                    if let Some(entry) = self.remove(position, &key) {
-                        take(position, entry);
+                    if let Some(entry) = self.edit_at(position, &key).remove() {
+                        take(position, &key, entry);
                     }
                 }
             }
@@ -358,31 +358,50 @@ impl Keyspace {
 
     /// Removes and returns all keys.
     pub(crate) fn take(&mut self) -> Self {
-        let selected = self.selected;
-        let taken = std::mem::replace(self, Self::new(self.seed));
-        self.selected = selected;
-        self.queued = taken.queued.as_ref().map(|queued| Box::new(queued.anew(true)));
-        taken
+        let mut keys = Self::new(self.seed);
+        keys.queued = self.queued.as_ref().map(|queued| Box::new(queued.anew(true)));
+        self.replace(keys)
     }
 
-    /// Exchanges all keys of the selected database with those that another keyspace has there. The other one also gets the queues.
-    pub(crate) fn exchange(&mut self, other: &mut Self) {
+    /// Replaces all keys and their queues by those of another keyspace. Returns the old ones.
+    pub(crate) fn replace(&mut self, mut keys: Self) -> Self {
+        self.replacing(
+            |_| true,
+            |own| {
+                std::mem::swap(&mut own.tables, &mut keys.tables);
+                std::mem::swap(&mut own.queued, &mut keys.queued);
+            },
+        );
+        keys
+    }
+
+    /// Does the same for the keys of the selected database. The old queues are returned with them.
+    pub(crate) fn replace_selected(&mut self, mut keys: Self) -> Self {
         let database = self.selected;
-        self.create_tables(database);
-        other.create_tables(database);
-        std::mem::swap(&mut self.tables[database.index()], &mut other.tables[database.index()]);
-        other.queued = self.restart_queues();
+        keys.create_tables(database);
+        keys.queued = self.replacing(
+            |number| *number == database,
+            |own| {
+                own.create_tables(database);
+                std::mem::swap(&mut own.tables[database.index()], &mut keys.tables[database.index()]);
+                own.restart_queues()
+            },
+        );
+        keys
     }
 
     /// Swaps the keys of two databases. Returns the old queues, since freeing them may take long.
     pub(crate) fn swap(&mut self, one: DatabaseNumber, other: DatabaseNumber) -> Self {
-        self.create_tables(one.max(other));
-        self.tables.swap(one.index(), other.index());
-        let queued = self.restart_queues();
-        Self {
-            queued,
-            ..Self::new(self.seed)
-        }
+        let mut old = Self::new(self.seed);
+        old.queued = self.replacing(
+            |number| [one, other].contains(number),
+            |own| {
+                own.create_tables(one.max(other));
+                own.tables.swap(one.index(), other.index());
+                own.restart_queues()
+            },
+        );
+        old
     }
 
     /// Replaces the queues after many keys have changed their positions at once. All keys enter the new ones as time passes.
@@ -401,6 +420,7 @@ impl Keyspace {
 
     /// Sets the time. Some more of the keys that are older than the queues enter them.
     pub(crate) fn pass_time(&mut self, now: WallTime) {
+        self.now = now;
         if let Some(queued) = &mut self.queued {
             queued.pass_time(&mut self.tables, now);
         }
@@ -464,6 +484,20 @@ impl Keyspace {
             first = 0;
         }
         None
+    }
+
+    /// Passes some expired fields of a hash to `take`, and removes none. Returns the number of leaves read. See [`Hash::take_expired`].
+    pub(crate) fn visit_due_fields(
+        &mut self,
+        key: &[u8],
+        random: &mut Random,
+        take: impl FnMut(HashField<'_>) -> bool,
+    ) -> usize {
+        let now = self.now;
+        let search = |entry: &mut Entry| Some(entry.get_mut::<Hash>()?.take_expired(now, random, take));
+        self.change(self.position(key), key, None, search)
+            .flatten()
+            .unwrap_or(0)
     }
 
     /// Returns the keys for a sampler: all keys, or only those with an expiry.

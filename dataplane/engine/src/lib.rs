@@ -7,9 +7,12 @@
 //! ```text
 //!   Args ──▶ Command.run(Call) ──▶ Reply             what the client reads
 //!                 │      ▲
-//!        write(Effect)  lookups                       Image: keyspace, time of the turn, memory
+//!        write(Effect)  lookups                       Image: keyspace, metadata, time of the turn, memory
 //!                 ▼      │
 //!              Keyspace ─┘   └──▶ effects of the turn, encoded ──▶ slices ──▶ records of the log ──▶ Image::replay_record
+//!                 │
+//!                 ▼ each change of a key, before and after
+//!              Observers                              exports, tracking, samples
 //! ```
 
 mod args;
@@ -24,8 +27,8 @@ pub mod eviction;
 pub mod glob;
 mod image;
 mod keyspace;
-mod libraries;
 mod message;
+mod metadata;
 mod number;
 mod random;
 pub mod rdb;
@@ -33,7 +36,6 @@ mod reply;
 mod sample;
 pub mod slices;
 mod slot;
-mod stored_scripts;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod types;
@@ -44,14 +46,16 @@ pub use dump::DumpError;
 pub use effect::{Applied, Effect, EffectError, Effects};
 pub use error::CommandError;
 pub use event::EventClasses;
-pub use image::{ChangedKey, ChangedKeys, Discarded, Image, ImageOptions, InheritError, Lookups, Mode, Parent, Stats};
-pub use keyspace::{Database, DatabaseNumber, Entry, KeyPosition, KeyPositionMap, Keyspace};
-pub use libraries::{Libraries, LibraryError, LibraryHeader};
+pub use image::{ChangedKey, ChangedKeys, Discarded, Image, ImageOptions, InheritError, Mode, Parent, Stats};
+pub use keyspace::{
+    Cause, Database, DatabaseNumber, Entry, KeyPosition, KeyPositionMap, Keyspace, Lookups, Observed, Observer,
+    Observers,
+};
 pub use message::{Message, MessageKind, Messages};
+pub use metadata::{Libraries, LibraryError, LibraryHeader, Metadata, MetadataChange, StoredScripts};
 pub use number::{integer, shortest, significant};
 pub use random::Random;
 pub use reply::{Protocol, Reply};
 pub use sample::{AccessKind, SampleBatch, SampleRate, SampledAccess};
 pub use slot::{SLOTS, Slot, Slots, key_slot, prefix_slot};
-pub use stored_scripts::StoredScripts;
 pub use types::*;

@@ -1,4 +1,4 @@
-//! RDB files: all keys of a shard, from all of its databases, and its libraries of functions, in the format of Redis and Valkey.
+//! RDB files: all keys of a shard, from all of its databases, and its metadata, in the format of Redis and Valkey.
 //! Guarantees that written files are read back as the same data, here and by every server that has their types. Files of every server
 //! since Redis 4 can be read, even if they come from an attacker: damage is an error that names its position, no memory is allocated for a length before the
 //! bytes arrive, the caller limits the memory, and unsupported data is an error, never left out.
@@ -27,9 +27,6 @@ pub use export::{Content, ExportError};
 pub use read::{Limits, Read, Subset, read, read_within};
 pub use write::{Written, write, write_for};
 
-/// Name of the fact that has the plan of a [seal](crate::Image::seal), as a decimal number.
-const SEAL_FACT: &str = "tenure-seal";
-
 /// Kinds of sections other than keys.
 pub(crate) mod section {
     /// Only in files of Redis.
@@ -42,7 +39,7 @@ pub(crate) mod section {
     pub(super) const MODULE_FACTS: u8 = 247;
     pub(super) const IDLE_TIME: u8 = 248;
     pub(super) const FREQUENCY: u8 = 249;
-    pub(super) const FACT: u8 = 250;
+    pub(crate) const FACT: u8 = 250;
     pub(super) const SIZES: u8 = 251;
     pub(super) const EXPIRY_MILLIS: u8 = 252;
     pub(super) const EXPIRY_SECONDS: u8 = 253;

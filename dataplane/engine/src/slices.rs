@@ -15,7 +15,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use tenure_types::Epoch;
 
-use crate::{Effect, EffectError, Effects};
+use crate::{Effect, EffectError, Effects, MetadataChange};
 
 /// Version of payloads and effects. An engine reads those of its own version and of older ones. Versions 1 to 3 were never released, and
 /// cannot be read.
@@ -98,7 +98,7 @@ pub fn begins_turn(payload: &[u8]) -> bool {
 /// Returns the plan of the seal in a record. A seal is the only change in its record.
 pub fn seal_in(payload: &[u8]) -> Option<u64> {
     let first = Effects::of(payload).find(|effect| !matches!(effect, Ok(Effect::Select { .. })));
-    let Some(Ok(Effect::Seal { plan })) = first else {
+    let Some(Ok(Effect::Metadata(MetadataChange::Seal { plan }))) = first else {
         return None;
     };
     Some(plan)

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use tenure_engine::rdb::{self, Limits, RdbError};
-use tenure_engine::{EventClasses, Image, ImageOptions, Mode, Slots};
+use tenure_engine::{Image, ImageOptions, Mode, Slots};
 use tenure_log::{Description, EngineVersion};
 use tenure_types::{Lsn, StreamId, TenantId, WallTime};
 use time::OffsetDateTime;
@@ -254,7 +254,7 @@ impl Rounds {
         let mut joined = self.empty_data();
         for (moment, slots) in sources {
             let data = self.moment(*moment).await?;
-            let (is_sealed, stream) = (data.image.seal().is_some(), moment.stream);
+            let (is_sealed, stream) = (data.image.metadata().seal.is_some(), moment.stream);
             joined.engine_version = joined.engine_version.max(data.engine_version);
             joined.written_at = joined.written_at.max(data.written_at);
             if !are_parents {
@@ -333,7 +333,7 @@ impl Rounds {
         let (data, End::Complete | End::WithinTurn) = replaying.finish().await? else {
             return Err(OriginError::Behind { stream });
         };
-        if description.is_none() && !is_past && data.image.seal().is_none() {
+        if description.is_none() && !is_past && data.image.metadata().seal.is_none() {
             let known = contents.snapshots.last().map(|newest| newest.manifest.begun_at);
             let to = known.map_or(data.written_at, |known| known.max(data.written_at));
             let is_short = if upto.is_some() { end < upto } else { at > to };
@@ -442,8 +442,7 @@ impl Importing {
             return Err(self.shard_full());
         }
         // An import has data only. Older engines must be able to read its snapshot.
-        image.load_event_classes(EventClasses::default());
-        image.load_seal(None);
+        image.forget_settings();
         Ok(image)
     }
 

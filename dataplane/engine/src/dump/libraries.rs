@@ -4,23 +4,23 @@ use super::{DumpError, Input, Output, Reader, put_string, sealed, verified};
 use crate::rdb::section;
 use crate::{CommandError, Libraries};
 
-/// First version with libraries (Redis 7.0).
-const LIBRARIES_VERSION: u16 = 10;
-
-/// Writes libraries as sections of an RDB file.
-pub(crate) fn put_libraries(out: &mut impl Output, libraries: &Libraries) {
-    for (_, code) in libraries.iter() {
-        out.put(&[section::LIBRARY]);
-        put_string(out, code);
-    }
-}
-
 impl Libraries {
+    /// First version of files and payloads with libraries. Redis 7.0 wrote it, and every server since reads it.
+    pub(crate) const FILE_VERSION: u16 = 10;
+
+    /// Writes the libraries as sections of an RDB file.
+    pub(crate) fn write(&self, out: &mut impl Output) {
+        for (_, code) in self.iter() {
+            out.put(&[section::LIBRARY]);
+            put_string(out, code);
+        }
+    }
+
     /// Returns the payload of FUNCTION DUMP.
     pub fn dump(&self) -> Vec<u8> {
         let mut payload = Vec::new();
-        put_libraries(&mut payload, self);
-        sealed(payload, LIBRARIES_VERSION)
+        self.write(&mut payload);
+        sealed(payload, Self::FILE_VERSION)
     }
 
     /// Reads a payload of FUNCTION RESTORE. Its codes are bounded as those of a shard are.

@@ -2,6 +2,7 @@
 //! A string that is an integer of 32 bits is written as one, as Redis does. Nothing is compressed.
 
 use crate::number;
+use crate::rdb::section;
 
 /// Destination of a value. It keeps its errors until everything is written.
 pub(crate) trait Output {
@@ -34,6 +35,13 @@ pub(crate) fn put_number(out: &mut impl Output, number: u64) {
             out.put(&all);
         }
     }
+}
+
+/// Writes a fact of an RDB file.
+pub(crate) fn put_fact(out: &mut impl Output, name: &[u8], value: &[u8]) {
+    out.put(&[section::FACT]);
+    put_string(out, name);
+    put_string(out, value);
 }
 
 /// Writes a string.

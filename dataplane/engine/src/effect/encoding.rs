@@ -26,21 +26,23 @@ pub(crate) trait Encoded<'a>: Sized {
 }
 
 /// Declares an enum together with its encoding. The number after a variant is its tag in the log, which must never change its meaning.
-/// At least one variant has to borrow data.
+/// At least one variant has to borrow data. A last variant after `_ =>` contains another such enum, and stands for all other tags.
 macro_rules! encoded {
     (
         $(#[$attribute:meta])*
         pub enum $Name:ident<'a> {
             $(
                 $(#[$doc:meta])*
-                $Variant:ident $({ $($(#[$field_doc:meta])* $field:ident: $Field:ty),* $(,)? })? = $tag:literal
-            ),* $(,)?
+                $Variant:ident $({ $($(#[$field_doc:meta])* $field:ident: $Field:ty),* $(,)? })? = $tag:literal,
+            )*
+            $(_ => $(#[$other_doc:meta])* $Other:ident($Inner:ty),)?
         }
     ) => {
         $(#[$attribute])*
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub enum $Name<'a> {
-            $($(#[$doc])* $Variant $({ $($(#[$field_doc])* $field: $Field),* })?),*
+            $($(#[$doc])* $Variant $({ $($(#[$field_doc])* $field: $Field),* })?,)*
+            $($(#[$other_doc])* $Other($Inner),)?
         }
 
         impl<'a> $crate::effect::Encoded<'a> for $Name<'a> {
@@ -50,6 +52,7 @@ macro_rules! encoded {
                         out.push($tag);
                         $($($crate::effect::Encoded::encode($field, out);)*)?
                     })*
+                    $(Self::$Other(inner) => inner.encode(out),)?
                 }
             }
 
@@ -57,6 +60,8 @@ macro_rules! encoded {
                 let at = input.position();
                 Ok(match input.byte()? {
                     $($tag => Self::$Variant $({ $($field: $crate::effect::Encoded::decode(input)?),* })?,)*
+                    $(_ => Self::$Other(<$Inner>::decode(input.back_at(at))?),)?
+                    #[allow(unreachable_patterns, reason = "the inner enum reports unknown tags")]
                     tag => return Err($crate::EffectError::UnknownTag { tag, at }),
                 })
             }
@@ -128,6 +133,12 @@ impl<'a> Decoder<'a> {
 
     pub(crate) fn rest(&self) -> &'a [u8] {
         self.encoded.get(self.position..).unwrap_or_default()
+    }
+
+    /// Goes back to an offset.
+    pub(crate) const fn back_at(&mut self, position: usize) -> &mut Self {
+        self.position = position;
+        self
     }
 
     /// Skips what is left.

@@ -7,13 +7,13 @@ use tenure_types::WallTime;
 use super::Image;
 use super::undo::Note;
 use crate::effect::in_memory;
+use crate::eviction::Access;
 use crate::keyspace::{Entry, KeyPosition, Keyspace, Usage};
-use crate::stored_scripts::{ScriptsChange, StoredScripts};
 use crate::types::string::StringChange;
 use crate::types::{ApplyChange, Head};
 use crate::{
-    Applied, BitOperation, Cursor, DatabaseNumber, Effect, EffectError, List, ListChange, ListEnd, OwnedArgs, Set,
-    SetChange, dump,
+    Applied, BitOperation, Cause, Cursor, DatabaseNumber, Effect, EffectError, List, ListChange, ListEnd,
+    MetadataChange, OwnedArgs, Set, SetChange, dump,
 };
 
 /// Size of a database up to which FLUSHDB removes its keys one by one, in bytes of memory. Larger ones are removed in constant time, but then
@@ -42,7 +42,7 @@ impl Image {
                 expires_at,
             } => {
                 let entry = dump::decode(payload, self.new_head(key, *expires_at), self.keyspace.seed(), None)?;
-                self.replace(entry)
+                self.replace(key, entry)
             }
             Effect::MoveElement { from, to, taken, put } => self.move_elements((from, *taken), (to, *put), 1, false),
             Effect::MoveElements {
@@ -62,24 +62,9 @@ impl Image {
             Effect::Clear => self.clear(),
             Effect::ClearDatabase => self.clear_database(),
             Effect::SwapDatabases { one, other } => self.swap_databases(*one, *other),
-            Effect::SetLibrary { name, code } => self.set_library(name, Some(code)),
-            Effect::RemoveLibrary { name } => self.set_library(name, None),
-            Effect::StoreScript { name, code, bytes_max } => {
-                let bytes_max = usize::try_from(*bytes_max).unwrap_or(usize::MAX);
-                self.change_scripts(|scripts| scripts.store(name, code, bytes_max))
-            }
-            Effect::ClearScripts => self.change_scripts(StoredScripts::clear),
-            Effect::Notify { classes } => {
-                self.written.keys.push(KeyPosition::METADATA);
-                self.event_classes = *classes;
-                Applied::default()
-            }
+            Effect::Metadata(change) => self.change_metadata(change),
             Effect::Select { database } => {
                 self.select(*database);
-                Applied::default()
-            }
-            Effect::Seal { plan } => {
-                self.seal = Some(*plan);
                 Applied::default()
             }
             Effect::Tick => Applied::default(),
@@ -87,49 +72,51 @@ impl Image {
     }
 
     fn set_string(&mut self, key: &[u8], value: &[u8], expires_at: Option<WallTime>) -> Applied {
-        let position = self.note_written(key);
-        self.save(position, key);
         // As a replica reads it: the encoding has no such time.
         let expires_at = expires_at.filter(|at| *at > WallTime::from_unix_millis(0));
-        // A key that the same command has read counts as used once.
         let (tracking, now, random) = (self.tracking(), self.now, &mut self.random);
-        let usage = (self.counts_uses && self.used != Some(position)).then_some(Usage { tracking, now, random });
-        let replaced = self
-            .keyspace
-            .change_with(position, key, usage, |entry| entry.set_string(value, expires_at));
-        if replaced.is_some() {
+        let mut edit = self.keyspace.edit(key);
+        if let Some(undo) = &mut self.undo {
+            undo.save(&mut edit);
+        }
+        // A key that the same command has read counts as used once.
+        let usage = (self.counts_uses && self.used != Some(edit.position())).then_some(Usage { tracking, now, random });
+        if edit
+            .change_with(usage, |entry| entry.set_string(value, expires_at))
+            .is_some()
+        {
             return Applied::default();
         }
-        let entry = Entry::string(key, value, expires_at, self.first_access());
-        self.keyspace.insert(position, entry);
+        edit.insert(Entry::string(key, value, expires_at, Access::first(tracking, now)));
         Applied::added(1)
     }
 
     /// Changes part of a string.
     pub(crate) fn change_string(&mut self, key: &[u8], change: &StringChange<'_>) -> Applied {
-        let position = self.note_written(key);
-        let with_undo = self.save_part(position, key);
-        if with_undo && self.stored::<&[u8]>(key).is_none() {
-            self.save(position, key);
+        let access = self.first_access();
+        let mut edit = self.keyspace.edit(key);
+        let mut undo = self.undo.as_mut().and_then(|undo| undo.save_small(&edit));
+        if let Some(undo) = undo.take_if(|_| edit.get().and_then(Entry::as_string).is_none()) {
+            undo.save(&mut edit);
         }
         let apply = |entry: &mut Entry| {
             if entry.as_string().is_none() {
                 entry.set_string(b"", None);
             }
-            change.apply(entry, with_undo)
+            change.apply(entry, undo.is_some())
         };
-        match self.keyspace.change(position, key, apply) {
-            Some(undo) => {
-                if let Some(undo) = undo {
-                    self.note_string(key, undo);
+        match edit.change(apply) {
+            Some(replaced) => {
+                if let Some((undo, replaced)) = undo.zip(replaced) {
+                    undo.note_string(&edit, replaced);
                 }
                 Applied::default()
             }
             None if !change.fits(0) => Applied::default(),
             None => {
-                let mut entry = Entry::string(key, b"", None, self.first_access());
+                let mut entry = Entry::string(key, b"", None, access);
                 change.apply(&mut entry, false);
-                self.keyspace.insert(position, entry);
+                edit.insert(entry);
                 Applied::added(1)
             }
         }
@@ -137,19 +124,19 @@ impl Image {
 
     /// Changes part of a value of any other type.
     pub(crate) fn change_value<V: ApplyChange>(&mut self, key: &[u8], change: &V::Change<'_>) -> Applied {
-        let (position, seed) = (self.note_written(key), self.keyspace.seed());
-        let mut undo = self.save_part(position, key).then(V::Undo::default);
-        let changed = self.keyspace.change(position, key, |entry| {
+        let (access, seed) = (self.first_access(), self.keyspace.seed());
+        let mut edit = self.keyspace.edit(key);
+        let undo = self.undo.as_mut().and_then(|undo| undo.save_small(&edit));
+        let mut replaced = undo.is_some().then(V::Undo::default);
+        let changed = edit.change(|entry| {
             let value = entry.get_mut::<V>()?;
-            let applied = value.apply(change, seed, undo.as_mut());
+            let applied = value.apply(change, seed, replaced.as_mut());
             Some((applied, value.is_empty()))
         });
         if let Some(Some((applied, is_empty))) = changed {
-            if let Some(undo) = undo {
-                self.note_change::<V>(key, undo);
-            }
-            if is_empty && let Some(emptied) = self.keyspace.remove(position, key) {
-                self.note_emptied(position, emptied);
+            let emptied = if is_empty { edit.remove() } else { None };
+            if let Some((undo, replaced)) = undo.zip(replaced) {
+                undo.note_change::<V>(&edit, replaced, emptied);
             }
             return applied;
         }
@@ -157,73 +144,78 @@ impl Image {
         let applied = value.apply(change, seed, None);
         if !value.is_empty() {
             if changed.is_some() {
-                self.save(position, key);
-                self.keyspace.remove(position, key);
+                undo.into_iter().for_each(|undo| undo.save(&mut edit));
+                edit.remove();
             }
-            let entry = Entry::new(key, value, None, self.first_access());
-            self.keyspace.insert(position, entry);
+            edit.insert(Entry::new(key, value, None, access));
         }
         applied
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) -> Applied {
-        let position = self.note_written(key);
-        self.save(position, key);
-        match self.keyspace.remove(position, key) {
-            Some(entry) => {
-                self.discard(entry);
-                Applied::removed(1)
-            }
-            None => Applied::default(),
+        self.put(self.keyspace.position(key), key, None)
+    }
+
+    /// Adds an entry, and removes what its key held.
+    pub(super) fn replace(&mut self, key: &[u8], entry: Entry) -> Applied {
+        self.put(self.keyspace.position(key), key, Some(entry))
+    }
+
+    /// Removes what a key holds, and adds an entry if there is one.
+    fn put(&mut self, position: KeyPosition, key: &[u8], entry: Option<Entry>) -> Applied {
+        let mut edit = self.keyspace.edit_at(position, key);
+        if let Some(undo) = &mut self.undo {
+            undo.save(&mut edit);
         }
+        let old = edit.remove();
+        let (added, removed) = (entry.is_some().into(), old.is_some().into());
+        if let Some(entry) = entry {
+            edit.insert(entry);
+        }
+        drop(edit);
+        if let Some(old) = old {
+            self.discard(old);
+        }
+        Applied { added, removed }
     }
 
     fn set_expiry(&mut self, key: &[u8], at: Option<WallTime>) -> Applied {
-        let position = self.note_written(key);
-        self.save_expiry(position, key);
-        self.keyspace.change(position, key, |entry| entry.set_expires_at(at));
+        let mut edit = self.keyspace.edit(key);
+        if let Some(undo) = &mut self.undo {
+            undo.save_expiry(&edit);
+        }
+        edit.change(|entry| entry.set_expires_at(at));
         Applied::default()
     }
 
     /// Moves an entry to a key of a database.
     fn rename(&mut self, from: &[u8], to: &[u8], database: DatabaseNumber) -> Applied {
-        let from_position = self.note_written(from);
-        let to_position = self.within(database, |image| image.note_written(to));
-        self.save_renamed((from_position, from), (to_position, to));
-        if let Some(entry) = self.keyspace.remove(from_position, from) {
-            if let Some(replaced) = self.keyspace.remove(to_position, to) {
-                self.discard(replaced);
+        let (source, target) = (
+            self.keyspace.position(from),
+            self.keyspace.position(to).in_database(database),
+        );
+        if (source, from) == (target, to) {
+            return Applied::default();
+        }
+        let mut edit = self.keyspace.edit_at(source, from);
+        let is_large = self.undo.as_mut().is_some_and(|undo| undo.save_small(&edit).is_some());
+        let entry = edit.remove();
+        drop(edit);
+        if let Some(entry) = entry {
+            self.put(target, to, Some(entry.with_key(to)));
+            if let Some(undo) = self.undo.as_mut().filter(|_| is_large) {
+                undo.note_renamed((source, from), (target, to));
             }
-            self.keyspace.insert(to_position, entry.with_key(to));
         }
         Applied::default()
     }
 
     /// Copies an entry to a key of a database.
     fn copy(&mut self, from: &[u8], to: &[u8], database: DatabaseNumber) -> Applied {
-        let copy = self.keyspace.get(self.keyspace.position(from), from).cloned();
-        self.within(database, |image| match copy {
-            Some(entry) => {
-                image.replace(entry.with_key(to));
-            }
-            None => {
-                image.note_written(to);
-            }
-        });
-        Applied::default()
-    }
-
-    /// Adds an entry, and removes what its key held.
-    pub(super) fn replace(&mut self, entry: Entry) -> Applied {
-        let position = self.note_written(entry.key());
-        self.save(position, entry.key());
-        let replaced = self.keyspace.remove(position, entry.key());
-        let removed = usize::from(replaced.is_some());
-        if let Some(replaced) = replaced {
-            self.discard(replaced);
+        if let Some(entry) = self.keyspace.selected().get(from).cloned() {
+            self.within(database, |image| image.replace(to, entry.with_key(to)));
         }
-        self.keyspace.insert(position, entry);
-        Applied { added: 1, removed }
+        Applied::default()
     }
 
     fn move_elements(
@@ -283,64 +275,51 @@ impl Image {
         let sources: Vec<_> = sources.iter().map(|key| self.stored(key).unwrap_or_default()).collect();
         match operation.of(&sources) {
             bitmap if bitmap.is_empty() => self.remove(to),
-            bitmap => self.replace(Entry::string_of(to, bitmap.into(), None, self.first_access())),
+            bitmap => self.replace(to, Entry::string_of(to, bitmap.into(), None, self.first_access())),
         }
     }
 
     pub(super) fn clear(&mut self) -> Applied {
-        self.note_replaced(DatabaseNumber::all());
-        let removed = self.keyspace.take();
+        let removed = self.because(Cause::Flush, |image| image.keyspace.take());
         let count = removed.len();
         self.save_cleared(removed, Note::Keyspace);
         Applied::removed(count)
     }
 
     pub(super) fn clear_database(&mut self) -> Applied {
-        self.note_flushed();
-        let database = self.keyspace.selected();
-        let count = database.len();
-        if database.memory_bytes() <= SMALL_BYTES_MAX {
+        let count = self.keyspace.selected().len();
+        self.because(Cause::Flush, |image| {
+            let database = image.keyspace.selected();
+            if database.memory_bytes() > SMALL_BYTES_MAX {
+                let removed = image.keyspace.replace_selected(Keyspace::new(image.keyspace.seed()));
+                return image.save_cleared(removed, Note::Database);
+            }
             let mut keys: Vec<Box<[u8]>> = Vec::with_capacity(count);
             database.scan(Cursor::START, usize::MAX, |entry| keys.push(entry.key().into()));
             for key in keys {
-                self.remove(&key);
+                image.remove(&key);
             }
-            self.sample_flush(self.selected());
-        } else {
-            self.note_replaced([self.selected()]);
-            let mut removed = Keyspace::new(self.keyspace.seed());
-            self.keyspace.exchange(&mut removed);
-            self.save_cleared(removed, Note::Database);
-        }
+        });
         Applied::removed(count)
     }
 
     fn swap_databases(&mut self, one: DatabaseNumber, other: DatabaseNumber) -> Applied {
-        self.note_replaced([one, other]);
         let queues = self.keyspace.swap(one, other);
         self.discard_keys(queues);
-        self.note_swapped(one, other);
+        if let Some(undo) = &mut self.undo {
+            undo.note_swapped(one, other);
+        }
         Applied::default()
     }
 
-    /// Replaces the code of a library, or removes the library.
-    fn set_library(&mut self, name: &[u8], code: Option<&[u8]>) -> Applied {
-        self.written.keys.push(KeyPosition::METADATA);
-        let replaced = self.libraries.set(name, code.map(Box::from));
-        let applied = Applied {
-            added: code.is_some().into(),
-            removed: replaced.is_some().into(),
-        };
-        self.note_library(name, replaced);
-        applied
-    }
-
-    fn change_scripts(&mut self, change: impl FnOnce(&mut StoredScripts) -> ScriptsChange) -> Applied {
-        self.written.keys.push(KeyPosition::METADATA);
-        let change = change(&mut self.scripts);
-        let removed = change.removed();
-        self.note_scripts(change);
-        Applied { added: 0, removed }
+    fn change_metadata(&mut self, change: &MetadataChange<'_>) -> Applied {
+        self.keyspace.written.keys.push(KeyPosition::METADATA);
+        let old = self.metadata.apply(change);
+        let removed = old.count();
+        if let Some(undo) = &mut self.undo {
+            undo.note_metadata(old);
+        }
+        Applied::removed(removed)
     }
 
     /// Key, expiry and access data of an entry that is created now.
@@ -351,18 +330,5 @@ impl Image {
             expires_at,
             access,
         }
-    }
-
-    /// Notes that a key is about to change. Returns its position.
-    fn note_written(&mut self, key: &[u8]) -> KeyPosition {
-        let position = self.keyspace.position(key);
-        if let Some(export) = &mut self.export {
-            export.before_change(&self.keyspace, position, key);
-        }
-        if let Some(changed) = &mut self.changed {
-            changed.push(key);
-        }
-        self.written.keys.push(position);
-        position
     }
 }

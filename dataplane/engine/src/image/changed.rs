@@ -1,9 +1,8 @@
 //! Names of changed keys, for clients that cache values.
-//! Guarantees that every key that an effect changes is named, whether it is written or replayed, and that a write costs nothing more while
-//! no names are recorded. Changes that were undone stay named.
+//! Guarantees that every key that an effect changes is named, whether it is written or replayed. Changes that were undone stay named.
 
 use super::Image;
-use crate::OwnedArgs;
+use crate::{Cause, Observed, Observer, OwnedArgs};
 
 /// Keys that were changed since [`Image::record_changed_keys`], in any database.
 #[derive(Debug, Default)]
@@ -24,7 +23,7 @@ pub struct ChangedKey<'k> {
 }
 
 impl ChangedKeys {
-    /// Whether a database was flushed or swapped. Its keys may not be named then.
+    /// Whether a database was flushed or swapped. Its keys are not named then.
     pub fn is_flushed(&self) -> bool {
         self.is_flushed
     }
@@ -34,16 +33,17 @@ impl ChangedKeys {
         let changes = self.names.as_args().iter().zip(self.is_automatic.iter().copied());
         changes.map(|(name, is_automatic)| ChangedKey { name, is_automatic })
     }
+}
 
-    pub(super) fn push(&mut self, name: &[u8]) {
-        self.names.push(name);
-        self.is_automatic.push(false);
-    }
-
-    /// Marks the last change as an expiry or an eviction.
-    pub(super) fn mark_automatic(&mut self) {
-        if let Some(last) = self.is_automatic.last_mut() {
-            *last = true;
+impl Observer for ChangedKeys {
+    fn before(&mut self, observed: Observed<'_>) {
+        match (observed.cause, observed.key) {
+            (Cause::Undo, _) => {}
+            (Cause::Flush, _) | (_, None) => self.is_flushed = true,
+            (cause, Some((_, name))) => {
+                self.names.push(name);
+                self.is_automatic.push(matches!(cause, Cause::Expiry | Cause::Eviction));
+            }
         }
     }
 }
@@ -51,18 +51,18 @@ impl ChangedKeys {
 impl Image {
     /// Records the names of changed keys until [`Image::take_changed_keys`].
     pub fn record_changed_keys(&mut self) {
-        self.changed = Some(ChangedKeys::default());
+        self.observers().insert(Box::<ChangedKeys>::default());
     }
 
     /// Stops recording names, and returns them. `None` if none were being recorded.
     #[inline]
-    pub fn take_changed_keys(&mut self) -> Option<ChangedKeys> {
-        self.changed.take()
+    pub fn take_changed_keys(&mut self) -> Option<Box<ChangedKeys>> {
+        self.observers().remove()
     }
 
-    /// Notes that a database is flushed or swapped, even if it is empty.
+    /// Notes a flush even if it changes nothing: clients drop their caches then, too.
     pub(crate) fn note_flushed(&mut self) {
-        if let Some(changed) = &mut self.changed {
+        if let Some(changed) = self.observers().get_mut::<ChangedKeys>() {
             changed.is_flushed = true;
         }
     }

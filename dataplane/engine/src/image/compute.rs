@@ -13,7 +13,8 @@ const MEMBER_BYTES_MIN: usize = 16;
 
 /// New value of a key.
 #[derive(Debug)]
-pub(super) struct Computed {
+pub(super) struct Computed<'k> {
+    pub(super) key: &'k [u8],
     pub(super) entry: Entry,
     /// Number of its elements. Without any, the key is removed.
     pub(super) len: usize,
@@ -22,11 +23,11 @@ pub(super) struct Computed {
 impl Image {
     /// Returns the value that an effect stores, or `None` if the effect computes none. Gives up at a size of about `bytes_max`.
     #[inline]
-    pub(super) fn compute(
+    pub(super) fn compute<'k>(
         &self,
-        effect: &Effect<'_>,
+        effect: &Effect<'k>,
         bytes_max: impl FnOnce() -> usize,
-    ) -> Result<Option<Computed>, CommandError> {
+    ) -> Result<Option<Computed<'k>>, CommandError> {
         let computed = if let Effect::StoreSets { to, operation, sources } = effect {
             let sources: Vec<_> = sources.iter().map(|key| self.stored(key)).collect();
             self.compute_set(to, Set::combined(*operation, &sources), bytes_max())
@@ -52,22 +53,22 @@ impl Image {
     }
 
     /// Replaces what a key held.
-    pub(super) fn store(&mut self, Computed { entry, len }: Computed) -> Applied {
+    pub(super) fn store(&mut self, Computed { key, entry, len }: Computed<'_>) -> Applied {
         if len == 0 {
-            return self.remove(entry.key());
+            return self.remove(key);
         }
         Applied {
             added: len,
-            ..self.replace(entry)
+            ..self.replace(key, entry)
         }
     }
 
-    fn compute_set<'m>(
+    fn compute_set<'k, 'm>(
         &self,
-        key: &[u8],
+        key: &'k [u8],
         members: impl Iterator<Item = Cow<'m, [u8]>>,
         bytes_max: usize,
-    ) -> Option<Computed> {
+    ) -> Option<Computed<'k>> {
         let mut set = Set::default();
         for member in members {
             set.add(&member);
@@ -78,12 +79,12 @@ impl Image {
         Some(self.computed(key, set.len(), set))
     }
 
-    fn compute_sorted_set<'m>(
+    fn compute_sorted_set<'k, 'm>(
         &self,
-        key: &[u8],
+        key: &'k [u8],
         elements: impl Iterator<Item = (Score, &'m [u8])>,
         mut bytes_left: usize,
-    ) -> Option<Computed> {
+    ) -> Option<Computed<'k>> {
         let counted = elements.map(|(score, member)| {
             bytes_left = bytes_left.checked_sub(member.len() + MEMBER_BYTES_MIN)?;
             Some((score, member))
@@ -92,8 +93,8 @@ impl Image {
         Some(self.computed(key, set.len(), set))
     }
 
-    fn computed(&self, key: &[u8], len: usize, value: impl ApplyChange) -> Computed {
+    fn computed<'k>(&self, key: &'k [u8], len: usize, value: impl ApplyChange) -> Computed<'k> {
         let entry = Entry::new(key, value, None, self.first_access());
-        Computed { entry, len }
+        Computed { key, entry, len }
     }
 }

@@ -7,7 +7,7 @@ use super::{Image, Mode, queues};
 use crate::event::Event;
 use crate::eviction::{Guest, Method, Sampler};
 use crate::keyspace::KeyPosition;
-use crate::{CommandError, Effect, Random};
+use crate::{Cause, CommandError, Effect, Random};
 
 impl Image {
     /// Changes the memory limit and the eviction policy. Access data that an earlier policy recorded means little to the new one, until
@@ -45,21 +45,17 @@ impl Image {
         self.options.request_bytes_max = request_bytes_max;
     }
 
-    /// Bytes of memory that keys, libraries and scripts take.
+    /// Bytes of memory that keys and metadata take.
     pub fn memory_bytes(&self) -> usize {
-        self.keyspace.memory_bytes() + self.code_bytes() + self.parents_bytes
+        self.keyspace.memory_bytes() + self.metadata.memory_bytes() + self.parents_bytes
     }
 
-    pub(super) fn code_bytes(&self) -> usize {
-        self.libraries.memory_bytes() + self.scripts.memory_bytes()
-    }
-
-    /// Whether keys, libraries and scripts take more memory than allowed.
+    /// Whether keys and metadata take more memory than allowed.
     pub fn is_over_limit(&self) -> bool {
         self.excess_bytes() > 0
     }
 
-    /// Bytes of memory that keys, libraries and scripts take above the limit.
+    /// Bytes of memory that keys and metadata take above the limit.
     pub fn excess_bytes(&self) -> usize {
         let max = self.options.memory_bytes_max;
         max.map_or(0, |max| self.memory_bytes().saturating_sub(max))
@@ -95,7 +91,7 @@ impl Image {
                 .choose(random, guest.as_deref_mut())
                 .ok_or(CommandError::OutOfMemory)?;
             self.within(position.database(), |image| {
-                image.write_removal(Event::EVICTED, Effect::Remove { key: &key })
+                image.write_removal(Cause::Eviction, Event::EVICTED, Effect::Remove { key: &key })
             });
             self.stats.evicted += 1;
         }

@@ -11,7 +11,7 @@ use tenure_types::WallTime;
 use super::{Image, Mode};
 use crate::event::Event;
 use crate::keyspace::KeyPosition;
-use crate::{Effect, Entry, Hash, HashChange, HashField};
+use crate::{Cause, Effect, Entry, HashChange, HashField};
 
 /// Maximum number of leaves of the key table that a call reads. Each takes some ten microseconds.
 const LEAVES_MAX: usize = 16;
@@ -113,7 +113,7 @@ impl Image {
                     work += if work < work_max { image.expire_fields(&key) } else { 0 };
                 }
                 for key in keys {
-                    image.write_removal(Event::EXPIRED, Effect::Remove { key: &key });
+                    image.write_removal(Cause::Expiry, Event::EXPIRED, Effect::Remove { key: &key });
                     work += 1;
                 }
             });
@@ -136,10 +136,9 @@ impl Image {
             }
             has_room
         };
-        let search = |entry: &mut Entry| Some(entry.get_mut::<Hash>()?.take_expired(self.now, &mut self.random, take));
-        let leaves = self.keyspace.change(self.keyspace.position(key), key, search);
+        let leaves = self.keyspace.visit_due_fields(key, &mut self.random, take);
         self.remove_expired_fields(key, names.iter().map(Vec::as_slice).collect());
-        work + leaves.flatten().unwrap_or(0) * LEAF_WORK
+        work + leaves * LEAF_WORK
     }
 
     /// Counts fields as expired that were never stored.
@@ -151,7 +150,8 @@ impl Image {
     pub(crate) fn remove_expired_fields(&mut self, key: &[u8], fields: Vec<&[u8]>) {
         if !fields.is_empty() {
             let effect = Effect::change(key, HashChange::Remove { fields });
-            self.stats.expired_fields += self.write_removal(Event::FIELDS_EXPIRED, effect).removed as u64;
+            self.stats.expired_fields +=
+                self.write_removal(Cause::Expiry, Event::FIELDS_EXPIRED, effect).removed as u64;
         }
     }
 }

@@ -6,15 +6,17 @@
 use tenure_types::{Epoch, WallTime};
 
 use super::Image;
-use crate::{DatabaseNumber, Effect, EffectError, Effects, EventClasses, Slots, StoredScripts, slices};
+use crate::slices::{self, OpenTurn};
+use crate::{Cause, DatabaseNumber, Effect, EffectError, Effects, Metadata, MetadataChange, Slots};
 
 /// Parent whose keys are in the image of its child.
 #[derive(Debug)]
 pub struct Parent {
     /// Slots that the child inherits from it.
     slots: Slots,
-    /// Everything besides keys: libraries, scripts, settings, the seal, and the slices of an incomplete turn.
-    rest: Image,
+    metadata: Metadata,
+    /// Slices of a turn whose last slice has not arrived.
+    open: Option<OpenTurn>,
 }
 
 /// Reason why a child can't replay a record of a parent. Its image must be discarded.
@@ -29,7 +31,7 @@ pub enum InheritError {
 }
 
 /// Part of the data that an effect reads or changes.
-enum Reach {
+enum Reach<'e> {
     /// Keys of the child's slots, or nothing.
     Own,
     /// Keys of other slots.
@@ -40,37 +42,44 @@ enum Reach {
     Databases,
     /// All keys of the selected database.
     Database,
-    /// Data besides keys.
-    Rest,
+    /// The metadata.
+    Metadata(MetadataChange<'e>),
 }
 
 impl Parent {
     /// Returns the plan of the parent's seal, once that was loaded or replayed.
     pub fn seal(&self) -> Option<u64> {
-        self.rest.seal
+        self.metadata.seal
     }
 }
 
 impl Image {
     /// Takes over the keys of a parent that are in these slots. Takes time for each key, unless this image has none yet and the parent has
-    /// no others. The libraries and scripts of the parent count as memory of this image from now on.
-    pub fn inherit(&mut self, mut parent: Self, slots: Slots) -> Parent {
-        self.pass_time(parent.now);
-        let mut keys = parent.keyspace.take();
-        if self.keyspace.is_empty() {
-            let others = slots.others();
-            DatabaseNumber::all().for_each(|database| keys.drain(database, &others, |_, _| {}));
-            keys.select(self.selected());
-            self.keyspace = keys;
-        } else {
+    /// no others. The metadata of the parent counts as memory of this image from now on.
+    pub fn inherit(&mut self, parent: Self, slots: Slots) -> Parent {
+        let Self {
+            keyspace: mut keys,
+            metadata,
+            open,
+            now,
+            ..
+        } = parent;
+        self.pass_time(now);
+        keys.cause = Cause::Load;
+        self.because(Cause::Load, |Self { keyspace, .. }| {
+            if keyspace.is_empty() {
+                let others = slots.others();
+                DatabaseNumber::all().for_each(|database| keys.drain(database, &others, |_, _, _| {}));
+                return drop(keyspace.replace(keys));
+            }
             for database in DatabaseNumber::all() {
-                keys.drain(database, &slots, |position, entry| {
-                    self.keyspace.insert(position, entry)
+                keys.drain(database, &slots, |position, key, entry| {
+                    keyspace.edit_at(position, key).insert(entry)
                 });
             }
-        }
-        self.parents_bytes += parent.code_bytes();
-        Parent { slots, rest: parent }
+        });
+        self.parents_bytes += metadata.memory_bytes();
+        Parent { slots, metadata, open }
     }
 
     /// Replays a record of a parent, as [`Image::replay_record`] does, but only for the inherited slots.
@@ -81,39 +90,29 @@ impl Image {
         written_at: WallTime,
         payload: &[u8],
     ) -> Result<(), InheritError> {
-        let Some(effects) = slices::read(&mut parent.rest.open, epoch, payload)? else {
+        let Some(effects) = slices::read(&mut parent.open, epoch, payload)? else {
             return Ok(());
         };
         self.pass_time(written_at);
         self.forget_lookups();
-        parent.rest.forget_lookups();
         self.within(DatabaseNumber::FIRST, |image| {
             Effects::of(&effects).try_for_each(|effect| image.apply_inherited(parent, &effect?))
         })
     }
 
-    /// Adds the libraries, scripts and settings of a parent, after its last record. In a conflict, the parent that was joined first wins.
-    pub fn join(&mut self, Parent { rest, .. }: Parent) {
-        self.parents_bytes = self.parents_bytes.saturating_sub(rest.code_bytes());
-        for (_, code) in rest.libraries.iter() {
-            // Refused if there is one with this name, or no space.
-            let _ = self.libraries.load(code);
-        }
-        for (name, code) in rest.scripts.iter() {
-            self.scripts.store(name, code, StoredScripts::BYTES_MAX);
-        }
-        if self.event_classes == EventClasses::default() {
-            self.event_classes = rest.event_classes;
-        }
+    /// Adds the metadata of a parent, after its last record. In a conflict, the parent that was joined first wins.
+    pub fn join(&mut self, Parent { metadata, .. }: Parent) {
+        self.parents_bytes = self.parents_bytes.saturating_sub(metadata.memory_bytes());
+        self.metadata.join(&metadata);
     }
 
     fn apply_inherited(&mut self, parent: &mut Parent, effect: &Effect<'_>) -> Result<(), InheritError> {
         match reach(effect, &parent.slots) {
             Reach::Own => drop(self.apply(effect)?),
-            Reach::Rest => {
-                let others_bytes = self.parents_bytes.saturating_sub(parent.rest.code_bytes());
-                parent.rest.apply(effect)?;
-                self.parents_bytes = others_bytes + parent.rest.code_bytes();
+            Reach::Metadata(change) => {
+                let others_bytes = self.parents_bytes.saturating_sub(parent.metadata.memory_bytes());
+                parent.metadata.apply(&change);
+                self.parents_bytes = others_bytes + parent.metadata.memory_bytes();
             }
             Reach::Foreign => {}
             Reach::Both => return Err(InheritError::CrossesSlots),
@@ -134,14 +133,16 @@ impl Image {
     /// Removes the keys of these slots from the selected database. Those of other parents stay.
     fn clear_slots(&mut self, slots: &Slots) {
         if self.keyspace.has_any(self.selected(), &slots.others()) {
-            self.keyspace.drain(self.selected(), slots, |_, _| {});
+            self.because(Cause::Load, |image| {
+                image.keyspace.drain(image.selected(), slots, |_, _, _| {})
+            });
         } else {
             self.clear_database();
         }
     }
 }
 
-fn reach<'e>(effect: &Effect<'e>, slots: &Slots) -> Reach {
+fn reach<'e>(effect: &Effect<'e>, slots: &Slots) -> Reach<'e> {
     let of_keys = |first: &[u8], others: &mut dyn Iterator<Item = &'e [u8]>| {
         let is_own = slots.has_key(first);
         match (
@@ -178,11 +179,6 @@ fn reach<'e>(effect: &Effect<'e>, slots: &Slots) -> Reach {
         Effect::Clear => Reach::Databases,
         Effect::ClearDatabase => Reach::Database,
         Effect::Select { .. } | Effect::Tick => Reach::Own,
-        Effect::SetLibrary { .. }
-        | Effect::RemoveLibrary { .. }
-        | Effect::StoreScript { .. }
-        | Effect::ClearScripts
-        | Effect::Notify { .. }
-        | Effect::Seal { .. } => Reach::Rest,
+        Effect::Metadata(change) => Reach::Metadata(change.clone()),
     }
 }

@@ -1,10 +1,10 @@
-//! Keys, libraries, scripts and settings from RDB files and DUMP payloads.
+//! Keys and metadata from RDB files and DUMP payloads.
 
 use tenure_types::WallTime;
 
 use super::compute::Computed;
 use super::{Events, Image};
-use crate::{CommandError, Effect, Entry, EventClasses, LibraryError, dump};
+use crate::{Cause, CommandError, DatabaseNumber, Effect, Entry, EventClasses, Metadata, dump};
 
 impl Image {
     /// Replaces the value of a key by that of a payload. If it is already expired, the key is only removed. Changes nothing if it fails.
@@ -36,38 +36,28 @@ impl Image {
             payload,
             expires_at,
         };
-        self.write_computed(Events::Usual, &effect, Computed { entry, len: 1 })?;
+        self.write_computed(Events::Usual, &effect, Computed { key, entry, len: 1 })?;
         Ok(())
     }
 
-    /// Adds a key of a snapshot to the selected database, without an effect, since the log begins after the snapshot. Returns whether the key
-    /// is new; otherwise nothing changes.
-    pub(crate) fn load(&mut self, entry: Entry) -> bool {
-        let position = self.keyspace.position(entry.key());
-        let is_new = self.keyspace.get(position, entry.key()).is_none();
+    /// Adds a key of a snapshot, without an effect, since the log begins after the snapshot. Returns whether the key is new; otherwise
+    /// nothing changes.
+    pub(crate) fn load(&mut self, database: DatabaseNumber, key: &[u8], entry: Entry) -> bool {
+        let position = self.keyspace.position(key).in_database(database);
+        let is_new = self.keyspace.get(position, key).is_none();
         if is_new {
-            self.keyspace.insert(position, entry);
+            self.because(Cause::Load, |image| image.keyspace.edit_at(position, key).insert(entry));
         }
         is_new
     }
 
-    /// Sets the setting `notify-keyspace-events` of a snapshot, without an effect.
-    pub fn load_event_classes(&mut self, classes: EventClasses) {
-        self.event_classes = classes;
+    /// Returns the metadata, to add that of a snapshot without effects.
+    pub(crate) fn loading(&mut self) -> &mut Metadata {
+        &mut self.metadata
     }
 
-    /// Sets the seal of a snapshot, without an effect.
-    pub fn load_seal(&mut self, plan: Option<u64>) {
-        self.seal = plan;
-    }
-
-    /// Adds a library of a snapshot, without an effect.
-    pub(crate) fn load_library(&mut self, code: &[u8]) -> Result<(), LibraryError> {
-        self.libraries.load(code)
-    }
-
-    /// Adds a script of a snapshot as the newest, without an effect.
-    pub(crate) fn load_script(&mut self, name: &[u8], code: &[u8]) {
-        self.scripts.store(name, code, usize::MAX);
+    /// Drops the settings and the seal that a file has brought, without an effect.
+    pub fn forget_settings(&mut self) {
+        (self.metadata.event_classes, self.metadata.seal) = (EventClasses::default(), None);
     }
 }

@@ -16,7 +16,7 @@ impl Image {
         published: Events,
         apply: impl FnOnce(&mut Self) -> Applied,
     ) -> Applied {
-        if !self.event_classes.has_channels() || matches!(published, Events::None) {
+        if !self.metadata.event_classes.has_channels() || matches!(published, Events::None) {
             return apply(self);
         }
         let mut events = events_of(effect, self.selected());
@@ -48,14 +48,14 @@ impl Image {
     /// Publishes an event of a key. If a change has left no value, `del` follows.
     pub(crate) fn notify(&mut self, event: Event, key: &[u8]) {
         self.notify_only(event, key);
-        if self.event_classes.has_channels() && event.changes_value() && !self.stores(self.selected(), key) {
+        if self.metadata.event_classes.has_channels() && event.changes_value() && !self.stores(self.selected(), key) {
             self.notify_only(Event::DEL, key);
         }
     }
 
     /// Publishes an event of a key, and no other.
     pub(crate) fn notify_only(&mut self, event: Event, key: &[u8]) {
-        let (classes, database) = (self.event_classes, self.selected());
+        let (classes, database) = (self.metadata.event_classes, self.selected());
         let name = event.name.as_bytes();
         for (channels, prefix, subject, payload) in [
             (EventClasses::KEYSPACE, "keyspace", key, name),
@@ -72,7 +72,7 @@ impl Image {
     /// Publishes `keymiss` for the keys that a command which only reads has not found.
     #[inline]
     pub fn notify_misses(&mut self, spec: &BorrowedSpec<'_>, args: Args<'_>) {
-        if !self.event_classes.has(Event::KEY_MISS.class) || !spec.flags.has(Flags::READONLY) {
+        if !self.metadata.event_classes.has(Event::KEY_MISS.class) || !spec.flags.has(Flags::READONLY) {
             return;
         }
         for key in spec
@@ -87,11 +87,6 @@ impl Image {
                 self.notify(Event::KEY_MISS, key);
             }
         }
-    }
-
-    /// Events that are published. A command whose reply depends on them must call [`Image::look_at_metadata`] too.
-    pub fn event_classes(&self) -> EventClasses {
-        self.event_classes
     }
 
     /// Adds a message to those of keyspace events.
@@ -158,12 +153,7 @@ fn events_of<'e>(effect: &Effect<'e>, selected: DatabaseNumber) -> Vec<(Event, D
         | Effect::ClearDatabase
         | Effect::SwapDatabases { .. }
         | Effect::Select { .. }
-        | Effect::SetLibrary { .. }
-        | Effect::RemoveLibrary { .. }
-        | Effect::StoreScript { .. }
-        | Effect::ClearScripts
-        | Effect::Notify { .. }
-        | Effect::Seal { .. }
+        | Effect::Metadata(_)
         | Effect::Tick => Vec::new(),
     }
 }

@@ -12,7 +12,10 @@ use super::Image;
 use crate::collections::memory::class_bytes;
 use crate::command::{BorrowedSpec, Flags, KeySpec};
 use crate::eviction::Tracking;
-use crate::{AccessKind, Args, Cursor, DatabaseNumber, Entry, KeyPosition, SampleBatch, SampleRate, SampledAccess};
+use crate::{
+    AccessKind, Args, Cause, Cursor, DatabaseNumber, Entry, KeyPosition, Observed, Observer, SampleBatch, SampleRate,
+    SampledAccess,
+};
 
 /// Maximum number of accesses in a batch.
 const ACCESSES_MAX: usize = 1 << 15;
@@ -25,7 +28,7 @@ const NEW_KEY_BYTES: usize = 24;
 
 /// Sample that is being recorded.
 #[derive(Debug, Default)]
-pub(super) struct Recording {
+struct Recording {
     batch: SampleBatch,
     /// Keys whose values the running command has requested, and whether they existed.
     used: Vec<(KeyPosition, bool)>,
@@ -40,7 +43,7 @@ impl Image {
     /// Returns the accesses since the last call, at this rate or a lower one. The first call begins the sample. With `scans` in that
     /// call, the first batches also contain the sampled keys that are stored.
     pub fn take_sample(&mut self, rate: SampleRate, scans: bool) -> SampleBatch {
-        let mut recording = self.sample.take().unwrap_or_else(|| {
+        let mut recording: Box<Recording> = self.observers().remove().unwrap_or_else(|| {
             let scan = scans.then_some((DatabaseNumber::FIRST, Cursor::START));
             Box::new(Recording {
                 scan,
@@ -51,13 +54,13 @@ impl Image {
         self.scan_some(&mut recording);
         let mut batch = std::mem::take(&mut recording.batch);
         (recording.batch.rate, batch.is_scanning) = (batch.rate, recording.scan.is_some());
-        self.sample = Some(recording);
+        self.observers().insert(recording);
         batch
     }
 
     /// Ends the sample, and frees its memory.
     pub fn end_sample(&mut self) {
-        self.sample = None;
+        self.observers().remove::<Recording>();
     }
 
     /// Sets whether lookups count as hits and misses, for the command that runs next. As in Redis, those of GETEX and the sources of
@@ -81,35 +84,50 @@ impl Image {
     /// Adds the command that has just run to the sample, if there is one.
     #[inline]
     pub fn sample_command(&mut self, spec: &BorrowedSpec<'_>, args: Args<'_>) {
-        if self.sample.is_some() {
-            self.record_command(spec, args);
-        }
+        self.with_observer(|recording, image| image.record_command(recording, spec, args));
     }
 
     /// Adds a command that was refused for lack of memory to the sample, if there is one. With more memory it would have written its keys.
-    #[cold]
     pub fn sample_refused(&mut self, spec: &BorrowedSpec<'_>, args: Args<'_>) {
-        let Some(mut recording) = self.sample.take() else {
-            return;
-        };
+        self.with_observer(|recording, image| image.record_refused(recording, spec, args));
+    }
+
+    /// Notes that the running command requests the value of the key that it has just looked up.
+    #[inline]
+    pub(super) fn sample_use(&mut self, key: &[u8]) {
+        self.with_observer(|recording: &mut Recording, image| {
+            let exists = image
+                .used
+                .is_some_and(|position| image.keyspace.get(position, key).is_some());
+            recording
+                .used
+                .extend(image.lookups.keys.last().map(|position| (*position, exists)));
+        });
+    }
+
+    #[inline]
+    pub(super) fn forget_sampled_uses(&mut self) {
+        if let Some(recording) = self.observers().get_mut::<Recording>() {
+            recording.used = Vec::new();
+        }
+    }
+
+    #[cold]
+    fn record_refused(&self, recording: &mut Recording, spec: &BorrowedSpec<'_>, args: Args<'_>) {
         let mut keys = Vec::new();
         spec.visit_keys(args, |at, key| keys.extend(args.get(at).filter(|_| key.writes())));
         let new_bytes = class_bytes(args.bytes() / keys.len().max(1)) + NEW_KEY_BYTES;
         for position in keys.into_iter().map(|key| self.keyspace.position(key)) {
-            if let Some(key) = self.sampled_key(position, &recording) {
+            if let Some(key) = self.sampled_key(position, recording) {
                 let mut access = access(AccessKind::Refused, key, self.keyspace.entry_at(position), self.now);
                 access.bytes = access.bytes.max(u32::try_from(new_bytes).unwrap_or(u32::MAX));
                 recording.add(access);
             }
         }
-        self.sample = Some(recording);
     }
 
     #[cold]
-    fn record_command(&mut self, spec: &BorrowedSpec<'_>, args: Args<'_>) {
-        let Some(mut recording) = self.sample.take() else {
-            return;
-        };
+    fn record_command(&self, recording: &mut Recording, spec: &BorrowedSpec<'_>, args: Args<'_>) {
         let (mut used, is_read) = (std::mem::take(&mut recording.used), is_read(spec, args));
         // A key counts twice only if the request names it twice.
         if used.len() > 1 && used.len() > spec.key_positions(args).unwrap_or_default().len() {
@@ -118,7 +136,7 @@ impl Image {
         for (position, existed) in used.iter().copied().filter(|_| is_read) {
             recording.batch.reads += 1;
             recording.batch.misses += u64::from(!existed);
-            if let Some(key) = self.sampled_key(position, &recording) {
+            if let Some(key) = self.sampled_key(position, recording) {
                 let kind = if existed { AccessKind::Hit } else { AccessKind::Miss };
                 recording.add(access(kind, key, self.keyspace.entry_at(position), self.now));
             }
@@ -126,15 +144,14 @@ impl Image {
         let found = used
             .iter()
             .filter_map(|(position, existed)| existed.then_some(position));
-        let written = self.written.keys.iter();
+        let written = self.keyspace.written.keys.iter();
         match (spec.flags.has(Flags::WRITE), is_read) {
             (false, _) => {}
-            (true, true) => self.record_write(&mut recording, written, found),
+            (true, true) => self.record_write(recording, written, found),
             // A write uses the keys that it finds, such as the sources of SUNIONSTORE. A DEL counts even if its key was evicted before,
             // because a larger cache would still have had it.
-            (true, false) => self.record_write(&mut recording, written.chain(found), self.lookups.keys.iter()),
+            (true, false) => self.record_write(recording, written.chain(found), self.lookups.keys.iter()),
         }
-        self.sample = Some(recording);
     }
 
     /// Records those of the `changed` keys that exist now, and those of the `named` keys that don't. Evicted keys are only changed.
@@ -156,23 +173,15 @@ impl Image {
         accesses.into_iter().for_each(|access| recording.add(access));
     }
 
-    /// Notes that all keys of a database are removed or replaced.
-    pub(super) fn sample_flush(&mut self, database: DatabaseNumber) {
-        if let Some(recording) = &mut self.sample {
-            recording.add(access(AccessKind::Flush, database.get().into(), None, self.now));
-        }
-    }
-
     /// Returns the number of accesses in the batch that is being recorded.
     pub(super) fn sampled_count(&self) -> usize {
-        self.sample
-            .as_ref()
-            .map_or(0, |recording| recording.batch.accesses.len())
+        let recording = self.keyspace.observers.get::<Recording>();
+        recording.map_or(0, |recording| recording.batch.accesses.len())
     }
 
     /// Drops the changes that follow the first `count` accesses, because they were taken back. Some stay if the batch was taken or thinned meanwhile.
     pub(super) fn unsample_changes(&mut self, count: usize) {
-        if let Some(recording) = &mut self.sample {
+        if let Some(recording) = self.observers().get_mut::<Recording>() {
             let accesses = &mut recording.batch.accesses;
             let mut later = accesses.split_off(count.min(accesses.len()));
             later.retain(|access| !matches!(access.kind, AccessKind::Write | AccessKind::Remove | AccessKind::Flush));
@@ -230,17 +239,27 @@ impl Image {
     }
 }
 
+impl Observer for Recording {
+    /// Records flushes and swaps. Other changes are recorded after their command, which tells what they mean for a cache.
+    fn before(
+        &mut self,
+        Observed {
+            database,
+            key,
+            cause,
+            now,
+        }: Observed<'_>,
+    ) {
+        if cause == Cause::Flush || key.is_none() && cause != Cause::Undo {
+            let flush = access(AccessKind::Flush, database.number().get().into(), None, now);
+            if self.batch.accesses.last() != Some(&flush) {
+                self.add(flush);
+            }
+        }
+    }
+}
+
 impl Recording {
-    /// Notes that the running command requests the value of a key.
-    #[cold]
-    pub(super) fn note_used(&mut self, position: KeyPosition, exists: bool) {
-        self.used.push((position, exists));
-    }
-
-    pub(super) fn forget_used(&mut self) {
-        self.used = Vec::new();
-    }
-
     fn add(&mut self, access: SampledAccess) {
         let batch = &mut self.batch;
         while batch.accesses.len() >= ACCESSES_MAX {

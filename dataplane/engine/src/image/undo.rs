@@ -1,5 +1,5 @@
 //! Undo: takes back the changes of a plugin's command that fails half-way, or of a transaction that must not go on.
-//! After [`Image::roll_back`] the keys, values, expiries, libraries, scripts, settings, effects, messages and notes of written keys are as they were
+//! After [`Image::roll_back`] the keys, values, expiries, metadata, effects, messages and notes of written keys are as they were
 //! at [`Image::begin_undoable`].
 //! Lookups stay noted, since the error depends on them. Access data for eviction stays as well.
 //!
@@ -18,11 +18,11 @@ use tenure_types::WallTime;
 
 use super::{Discarded, Image, LARGE_BYTES, Removed};
 use crate::collections::memory::class_bytes;
-use crate::keyspace::{Entry, KeyPosition, KeyPositionMap, Keyspace};
-use crate::stored_scripts::{ScriptsChange, StoredScripts};
+use crate::keyspace::{Edit, Entry, KeyPosition, KeyPositionMap, Keyspace};
+use crate::metadata::OldMetadata;
 use crate::types::ApplyChange;
 use crate::types::string::Replaced;
-use crate::{CommandError, DatabaseNumber, EventClasses, Libraries, ValueRef};
+use crate::{Cause, CommandError, DatabaseNumber, Metadata, ValueRef};
 
 /// Memory of a note that restores a key, besides the key and its value, in bytes. The table that finds it may be half empty.
 const SAVED_KEY_BYTES: usize = size_of::<(DatabaseNumber, Note)>() + 2 * size_of::<(KeyPosition, usize)>();
@@ -51,8 +51,6 @@ pub(super) struct Undo {
     pub(super) effects: (usize, DatabaseNumber),
     /// Number of keys that were noted as written at the beginning, and whether all were.
     written: (usize, bool),
-    /// Events that were published at the beginning.
-    event_classes: EventClasses,
     /// Size of the messages at the beginning, in bytes.
     messages_bytes: usize,
     /// Number of accesses in the sample at the beginning.
@@ -84,10 +82,8 @@ pub(super) enum Note {
     Database(Box<Keyspace>),
     /// The database has been swapped with this one.
     Swapped(DatabaseNumber),
-    /// The code of a library. `None`: it didn't exist.
-    Library { name: Box<[u8]>, code: Option<Box<[u8]>> },
-    /// The stored scripts have changed.
-    Scripts(ScriptsChange),
+    /// Part of the metadata.
+    Metadata(OldMetadata),
 }
 
 /// Part of a value before a change.
@@ -125,8 +121,7 @@ impl Image {
             data_bytes: self.memory_bytes(),
             excess_bytes_max,
             effects: (self.effects.len(), self.effects_database),
-            written: (self.written.keys.len(), self.written.all),
-            event_classes: self.event_classes,
+            written: (self.written().keys.len(), self.written().all),
             messages_bytes: self.messages.bytes(),
             sampled: self.sampled_count(),
             outer: self.undo.take(),
@@ -147,20 +142,18 @@ impl Image {
 
     /// Undoes the changes.
     pub fn roll_back(&mut self) {
-        let Some(undo) = self.undo.take() else { return };
-        self.undo = undo.outer;
-        let selected = self.selected();
-        for (database, note) in undo.notes.into_iter().rev() {
-            self.keyspace.select(database);
-            note.restore(&mut self.keyspace, &mut self.libraries, &mut self.scripts);
-        }
-        self.keyspace.select(selected);
+        let Some(mut undo) = self.undo.take() else { return };
+        self.undo = undo.outer.take();
+        self.because(Cause::Undo, |image| {
+            for (database, note) in undo.notes.drain(..).rev() {
+                image.within(database, |image| note.restore(&mut image.keyspace, &mut image.metadata));
+            }
+        });
         let (effects_bytes, effects_database) = undo.effects;
         self.drop_effects(effects_bytes, effects_database);
         let (written_keys, written_all) = undo.written;
-        self.written.keys.truncate(written_keys);
-        self.written.all = written_all;
-        self.event_classes = undo.event_classes;
+        self.keyspace.written.keys.truncate(written_keys);
+        self.keyspace.written.all = written_all;
         self.messages.truncate(undo.messages_bytes);
         self.unsample_changes(undo.sampled);
     }
@@ -199,93 +192,6 @@ impl Image {
         undo.admit(lengths.map(copied).sum())
     }
 
-    /// Saves a key before it is removed or replaced.
-    pub(super) fn save(&mut self, position: KeyPosition, key: &[u8]) {
-        let Some(undo) = self.undo.as_mut().filter(|undo| !undo.is_saved(position, key)) else {
-            return;
-        };
-        match self.keyspace.get(position, key) {
-            None => undo.note_missing(position, key),
-            Some(entry) if entry.is_small() => undo.copy_entry(position, entry),
-            Some(_) => {
-                if let Some(entry) = self.keyspace.change(position, key, Entry::take_out) {
-                    undo.note_entry(position, entry);
-                }
-            }
-        }
-    }
-
-    /// Saves a key before part of its value changes. Returns whether the value is large, so that the change has to be noted.
-    pub(super) fn save_part(&mut self, position: KeyPosition, key: &[u8]) -> bool {
-        let Some(undo) = self.undo.as_mut().filter(|undo| !undo.is_saved(position, key)) else {
-            return false;
-        };
-        match self.keyspace.get(position, key) {
-            None => undo.note_missing(position, key),
-            Some(entry) if entry.is_small() => undo.copy_entry(position, entry),
-            Some(_) => return true,
-        }
-        false
-    }
-
-    /// Notes a change of a large string.
-    pub(super) fn note_string(&mut self, key: &[u8], replaced: Replaced) {
-        let bytes = replaced.memory_bytes();
-        self.note_part(key, bytes, Box::new(replaced));
-    }
-
-    /// Notes a change of a large value.
-    pub(super) fn note_change<V: ApplyChange>(&mut self, key: &[u8], undo: V::Undo) {
-        let bytes = V::undo_bytes(&undo);
-        self.note_part(key, bytes, Box::new(PartOf::<V>(undo)));
-    }
-
-    fn note_part(&mut self, key: &[u8], bytes: usize, part: Box<dyn Part>) {
-        let database = self.selected();
-        if let Some(undo) = &mut self.undo {
-            undo.copied_bytes += bytes;
-            let key = undo.copy(key);
-            undo.notes.push((database, Note::Part { key, part }));
-        }
-    }
-
-    /// Notes an entry that was removed since its value has become empty. The elements are in earlier notes.
-    pub(super) fn note_emptied(&mut self, position: KeyPosition, emptied: Entry) {
-        let undo = self.undo.as_mut();
-        if let Some(undo) = undo.filter(|undo| !undo.is_saved(position, emptied.key())) {
-            undo.note_entry(position, emptied);
-        }
-    }
-
-    /// Saves the expiry of a key before it changes.
-    pub(super) fn save_expiry(&mut self, position: KeyPosition, key: &[u8]) {
-        if self.save_part(position, key)
-            && let Some(undo) = &mut self.undo
-            && let Some(entry) = self.keyspace.get(position, key)
-        {
-            let (key, at) = (undo.copy(key), entry.expires_at());
-            undo.notes.push((position.database(), Note::Expiry { key, at }));
-        }
-    }
-
-    /// Saves two keys before the first becomes the second.
-    pub(super) fn save_renamed(&mut self, from: (KeyPosition, &[u8]), to: (KeyPosition, &[u8])) {
-        if self.undo.is_none() || from == to || self.keyspace.get(from.0, from.1).is_none() {
-            return;
-        }
-        self.save(to.0, to.1);
-        if self.save_part(from.0, from.1)
-            && let Some(undo) = &mut self.undo
-        {
-            let (database, to_database) = (from.0.database(), to.0.database());
-            // From now on `to` has the value that belongs to `from`, so its changes need notes.
-            undo.saved.remove(&to.0);
-            let (from, to) = (undo.copy(from.1), undo.copy(to.1));
-            let note = Note::Renamed { from, to, to_database };
-            undo.notes.push((database, note));
-        }
-    }
-
     /// Saves removed keys in a [`Note::Keyspace`] or [`Note::Database`].
     pub(super) fn save_cleared(&mut self, removed: Keyspace, note: fn(Box<Keyspace>) -> Note) {
         let database = self.selected();
@@ -298,37 +204,84 @@ impl Image {
             self.discard_keys(removed);
         }
     }
-
-    /// Notes that two databases were swapped.
-    pub(super) fn note_swapped(&mut self, one: DatabaseNumber, other: DatabaseNumber) {
-        if let Some(undo) = &mut self.undo {
-            undo.moved_bytes += size_of::<Note>();
-            undo.notes.push((one, Note::Swapped(other)));
-            // The saved keys are in the other database now.
-            undo.saved = KeyPositionMap::default();
-        }
-    }
-
-    /// Notes the code that a library had.
-    pub(super) fn note_library(&mut self, name: &[u8], code: Option<Box<[u8]>>) {
-        let database = self.selected();
-        if let Some(undo) = &mut self.undo {
-            let name = undo.copy(name);
-            undo.notes.push((database, Note::Library { name, code }));
-        }
-    }
-
-    /// Notes a change of the stored scripts.
-    pub(super) fn note_scripts(&mut self, change: ScriptsChange) {
-        let database = self.selected();
-        if let Some(undo) = &mut self.undo {
-            undo.moved_bytes += size_of::<Note>() + change.memory_bytes();
-            undo.notes.push((database, Note::Scripts(change)));
-        }
-    }
 }
 
 impl Undo {
+    /// Saves a key before it is removed or replaced. A large value is taken out of it.
+    pub(super) fn save(&mut self, edit: &mut Edit<'_>) {
+        if self.save_small(edit).is_some()
+            && let Some(entry) = edit.change(Entry::take_out)
+        {
+            self.note_entry(edit.position(), entry);
+        }
+    }
+
+    /// Saves a key before it changes, unless its value is large. Then it returns itself, because the change has to be noted.
+    pub(super) fn save_small(&mut self, edit: &Edit<'_>) -> Option<&mut Self> {
+        let (position, key) = (edit.position(), edit.key());
+        if !self.is_saved(position, key) {
+            match edit.get() {
+                None => self.note_missing(position, key),
+                Some(entry) if entry.is_small() => {
+                    self.copied_bytes += entry.memory_bytes();
+                    self.note_whole(position, Note::Entry(entry.clone()));
+                }
+                Some(_) => return Some(self),
+            }
+        }
+        None
+    }
+
+    /// Saves the expiry of a key before it changes.
+    pub(super) fn save_expiry(&mut self, edit: &Edit<'_>) {
+        if self.save_small(edit).is_some() {
+            let (key, at) = (self.copy(edit.key()), edit.get().and_then(Entry::expires_at));
+            self.notes.push((edit.position().database(), Note::Expiry { key, at }));
+        }
+    }
+
+    /// Notes a change of a large string.
+    pub(super) fn note_string(&mut self, edit: &Edit<'_>, replaced: Replaced) {
+        self.note_part(edit, replaced.memory_bytes(), Box::new(replaced));
+    }
+
+    /// Notes a change of a large value. `emptied`: its entry, if that was removed because the value has become empty.
+    pub(super) fn note_change<V: ApplyChange>(&mut self, edit: &Edit<'_>, replaced: V::Undo, emptied: Option<Entry>) {
+        self.note_part(edit, V::undo_bytes(&replaced), Box::new(PartOf::<V>(replaced)));
+        if let Some(entry) = emptied {
+            self.note_entry(edit.position(), entry);
+        }
+    }
+
+    fn note_part(&mut self, edit: &Edit<'_>, bytes: usize, part: Box<dyn Part>) {
+        self.copied_bytes += bytes;
+        let key = self.copy(edit.key());
+        self.notes.push((edit.position().database(), Note::Part { key, part }));
+    }
+
+    /// Notes that a key with a large value has become another key, which was saved before.
+    pub(super) fn note_renamed(&mut self, from: (KeyPosition, &[u8]), to: (KeyPosition, &[u8])) {
+        let (database, to_database) = (from.0.database(), to.0.database());
+        // From now on `to` has the value that belongs to `from`, so its changes need notes.
+        self.saved.remove(&to.0);
+        let (from, to) = (self.copy(from.1), self.copy(to.1));
+        self.notes.push((database, Note::Renamed { from, to, to_database }));
+    }
+
+    /// Notes that two databases were swapped.
+    pub(super) fn note_swapped(&mut self, one: DatabaseNumber, other: DatabaseNumber) {
+        self.moved_bytes += size_of::<Note>();
+        self.notes.push((one, Note::Swapped(other)));
+        // The saved keys are in the other database now.
+        self.saved = KeyPositionMap::default();
+    }
+
+    /// Notes a change of the metadata.
+    pub(super) fn note_metadata(&mut self, old: OldMetadata) {
+        self.moved_bytes += size_of::<Note>() + old.memory_bytes();
+        self.notes.push((DatabaseNumber::FIRST, Note::Metadata(old)));
+    }
+
     /// Takes the notes of later changes. Leaves those that it doesn't need.
     fn adopt(&mut self, inner: &mut Self, keyspace: &Keyspace) {
         if inner.notes.iter().any(|(_, note)| note.whole_key().is_none()) {
@@ -367,7 +320,7 @@ impl Undo {
     }
 
     /// Adds a note that restores all of a key.
-    fn save(&mut self, position: KeyPosition, note: Note) {
+    fn note_whole(&mut self, position: KeyPosition, note: Note) {
         self.moved_bytes += SAVED_KEY_BYTES;
         self.saved.insert(position, self.notes.len());
         self.notes.push((position.database(), note));
@@ -375,17 +328,12 @@ impl Undo {
 
     fn note_entry(&mut self, position: KeyPosition, entry: Entry) {
         self.moved_bytes += entry.memory_bytes();
-        self.save(position, Note::Entry(entry));
-    }
-
-    fn copy_entry(&mut self, position: KeyPosition, entry: &Entry) {
-        self.copied_bytes += entry.memory_bytes();
-        self.save(position, Note::Entry(entry.clone()));
+        self.note_whole(position, Note::Entry(entry));
     }
 
     fn note_missing(&mut self, position: KeyPosition, key: &[u8]) {
         self.copied_bytes += key.len();
-        self.save(position, Note::Missing(key.into()));
+        self.note_whole(position, Note::Missing(key.into()));
     }
 
     fn copy(&mut self, key: &[u8]) -> Box<[u8]> {
@@ -406,8 +354,7 @@ impl Note {
             | Self::Keyspace(_)
             | Self::Database(_)
             | Self::Swapped(_)
-            | Self::Library { .. }
-            | Self::Scripts(_) => None,
+            | Self::Metadata(_) => None,
         }
     }
 
@@ -421,36 +368,31 @@ impl Note {
             | Self::Expiry { .. }
             | Self::Part { .. }
             | Self::Swapped(_)
-            | Self::Library { .. }
-            | Self::Scripts(_) => false,
+            | Self::Metadata(_) => false,
         }
     }
 
     /// Restores the state in the selected database.
-    fn restore(self, keyspace: &mut Keyspace, libraries: &mut Libraries, scripts: &mut StoredScripts) {
+    fn restore(self, keyspace: &mut Keyspace, metadata: &mut Metadata) {
         match self {
-            Self::Entry(entry) => keyspace.put(entry),
-            Self::Missing(key) => {
-                keyspace.remove(keyspace.position(&key), &key);
-            }
+            Self::Entry(entry) => keyspace.edit(&Box::from(entry.key())).put(entry),
+            Self::Missing(key) => drop(keyspace.edit(&key).remove()),
             Self::Renamed { from, to, to_database } => {
                 let to_position = keyspace.position(&to).in_database(to_database);
-                if let Some(entry) = keyspace.remove(to_position, &to) {
-                    keyspace.put(entry.with_key(&from));
+                let entry = keyspace.edit_at(to_position, &to).remove();
+                if let Some(entry) = entry {
+                    keyspace.edit(&from).put(entry.with_key(&from));
                 }
             }
-            Self::Expiry { key, at } => {
-                keyspace.change(keyspace.position(&key), &key, |entry| entry.set_expires_at(at));
-            }
+            Self::Expiry { key, at } => drop(keyspace.edit(&key).change(|entry| entry.set_expires_at(at))),
             Self::Part { key, part } => {
                 let seed = keyspace.seed();
-                keyspace.change(keyspace.position(&key), &key, |entry| part.restore(entry, seed));
+                keyspace.edit(&key).change(|entry| part.restore(entry, seed));
             }
-            Self::Keyspace(all) => *keyspace = *all,
-            Self::Database(mut keys) => keyspace.exchange(&mut keys),
+            Self::Keyspace(keys) => drop(keyspace.replace(*keys)),
+            Self::Database(keys) => drop(keyspace.replace_selected(*keys)),
             Self::Swapped(other) => drop(keyspace.swap(keyspace.selected().number(), other)),
-            Self::Library { name, code } => drop(libraries.set(&name, code)),
-            Self::Scripts(change) => scripts.undo(change),
+            Self::Metadata(old) => metadata.undo(old),
         }
     }
 }

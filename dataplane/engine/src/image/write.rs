@@ -18,7 +18,7 @@ use crate::collections::memory::class_bytes;
 use crate::event::Event;
 use crate::eviction::Method;
 use crate::types::Change;
-use crate::{Applied, CommandError, DatabaseNumber, Effect, Entry};
+use crate::{Applied, Cause, CommandError, DatabaseNumber, Effect, Entry, MetadataChange};
 
 /// Maximum margin if the policy evicts nothing, in bytes. An ordinary transaction that begins below the limit fits into it.
 const MARGIN_BYTES: usize = 16 << 20;
@@ -61,6 +61,11 @@ impl Image {
         self.write_with(Events::Usual, &effect)
     }
 
+    /// Does the same for a change of the metadata.
+    pub fn write_metadata(&mut self, change: MetadataChange<'_>) -> Result<Applied, CommandError> {
+        self.write(Effect::Metadata(change))
+    }
+
     /// Does the same, with another event for the effect's key.
     pub(crate) fn write_as(&mut self, event: Event, effect: Effect<'_>) -> Result<Applied, CommandError> {
         self.write_with(Events::Instead(event), &effect)
@@ -88,25 +93,22 @@ impl Image {
 
     /// Writes a tick: an effect without changes, whose record carries the time. Writes nothing after a seal.
     pub fn tick(&mut self) {
-        if self.seal.is_none() {
+        if self.metadata.seal.is_none() {
             self.encode(&Effect::Tick);
         }
     }
 
     /// Writes the seal of a resharding. All earlier effects must have been taken, and no command may run afterwards.
     pub fn write_seal(&mut self, plan: u64) {
-        self.encode(&Effect::Seal { plan });
-        self.seal = Some(plan);
+        let seal = MetadataChange::Seal { plan };
+        self.metadata.apply(&seal);
+        self.encode(&Effect::Metadata(seal));
     }
 
     /// Writes the removal of an expired or evicted key, or of expired fields.
-    pub(super) fn write_removal(&mut self, event: Event, effect: Effect<'_>) -> Applied {
+    pub(super) fn write_removal(&mut self, cause: Cause, event: Event, effect: Effect<'_>) -> Applied {
         // Removals are never refused.
-        let applied = self.write_as(event, effect).unwrap_or_default();
-        if let Some(changed) = &mut self.changed {
-            changed.mark_automatic();
-        }
-        applied
+        self.because(cause, |image| image.write_as(event, effect).unwrap_or_default())
     }
 
     /// Bytes of memory above which no effect takes the data: the limit and a margin, which is at most the limit again. `None`: no limit.
@@ -146,9 +148,9 @@ impl Image {
         &mut self,
         events: Events,
         effect: &Effect<'_>,
-        computed: Computed,
+        computed: Computed<'_>,
     ) -> Result<Applied, CommandError> {
-        let replaced = self.keyspace.selected().get(computed.entry.key());
+        let replaced = self.keyspace.selected().get(computed.key);
         let room = self
             .room_bytes()
             .saturating_add(replaced.map_or(0, Entry::memory_bytes));
@@ -238,7 +240,8 @@ impl Image {
         let capacity = |key| entry(key).map_or(0, Entry::string_capacity);
         let string_len = |key| self.stored::<&[u8]>(key).map_or(0, <[u8]>::len);
         Some(match effect {
-            Effect::Set { .. } | Effect::SetLibrary { .. } | Effect::StoreScript { .. } => Growth::of(ELEMENT_BYTES),
+            Effect::Set { .. } => Growth::of(ELEMENT_BYTES),
+            Effect::Metadata(change) => change.adds().then_some(Growth::of(ELEMENT_BYTES))?,
             Effect::Change {
                 key,
                 change: Change::String(change),
@@ -273,14 +276,10 @@ impl Image {
             Effect::ExpireAt { .. }
             | Effect::Persist { .. }
             | Effect::Remove { .. }
-            | Effect::RemoveLibrary { .. }
-            | Effect::ClearScripts
             | Effect::Clear
             | Effect::ClearDatabase
             | Effect::SwapDatabases { .. }
             | Effect::Select { .. }
-            | Effect::Notify { .. }
-            | Effect::Seal { .. }
             | Effect::Tick => return None,
         })
     }

@@ -36,7 +36,7 @@ impl KeyPosition {
     /// First position.
     pub const FIRST: Self = Self(0);
 
-    /// Position of the metadata: libraries of functions and settings. A key may have it too, as two keys may have the same position.
+    /// Position of the [metadata](crate::Metadata). A key may have it too, as two keys may have the same position.
     pub(crate) const METADATA: Self = Self(u64::MAX);
 
     /// Returns the position of a hash in a database.
@@ -74,6 +74,15 @@ impl KeyPosition {
     pub const fn new(number: u64) -> Self {
         Self(number)
     }
+}
+
+/// Keys that a command has looked up, or changed.
+#[derive(Debug, Clone, Default)]
+pub struct Lookups {
+    /// Positions of the keys in the order of access. A position may repeat.
+    pub keys: Vec<KeyPosition>,
+    /// Whether the command depends on all keys, or has changed all keys.
+    pub all: bool,
 }
 
 /// Table by position.

@@ -50,7 +50,7 @@ fn set_string(keyspace: &mut Keyspace, model: &mut Models, key: &[u8], random: &
     let (value, at) = (bytes(random), time(random));
     let position = keyspace.position(key);
     if keyspace
-        .change(position, key, |entry| entry.set_string(&value, at))
+        .change(position, key, None, |entry| entry.set_string(&value, at))
         .is_none()
     {
         keyspace.insert(position, Entry::string(key, &value, at, access()));
@@ -60,7 +60,7 @@ fn set_string(keyspace: &mut Keyspace, model: &mut Models, key: &[u8], random: &
 
 fn resize(keyspace: &mut Keyspace, model: &mut Models, key: &[u8], random: &mut Random) {
     let more = bytes(random);
-    let grown = keyspace.change(keyspace.position(key), key, |entry| {
+    let grown = keyspace.change(keyspace.position(key), key, None, |entry| {
         let old = entry.as_string()?.len();
         entry.resize_string(old + more.len() + 3)?[old..old + more.len()].copy_from_slice(&more);
         Some(())
@@ -91,7 +91,7 @@ fn set_field(keyspace: &mut Keyspace, model: &mut Models, key: &[u8], random: &m
             value[..value.len().min(9)].to_vec()
         };
         let removes = random.below(3) == 0;
-        let changed = keyspace.change(position, key, |entry| {
+        let changed = keyspace.change(position, key, None, |entry| {
             let hash = entry.get_mut::<Hash>().unwrap();
             if removes {
                 hash.remove(&field)
@@ -134,7 +134,7 @@ fn add_members(keyspace: &mut Keyspace, model: &mut Models, key: &[u8], random: 
         }
         #[allow(clippy::cast_precision_loss, reason = "below 2^53")]
         let score = Score::new(random.below(10) as f64).unwrap();
-        keyspace.change(position, key, |entry| {
+        keyspace.change(position, key, None, |entry| {
             entry.get_mut::<SortedSet>().unwrap().add(&member, score, 1)
         });
         scores.insert(member, score);
@@ -154,7 +154,7 @@ fn push_elements(keyspace: &mut Keyspace, model: &mut Models, key: &[u8], random
     };
     for _ in 0..random.below(30) {
         let element = bytes(random);
-        keyspace.change(position, key, |entry| {
+        keyspace.change(position, key, None, |entry| {
             entry.get_mut::<List>().unwrap().push(ListEnd::Right, &element);
         });
         elements.push(element);
@@ -177,7 +177,9 @@ fn join_set(keyspace: &mut Keyspace, model: &mut Models, key: &[u8], random: &mu
         if random.below(100) == 0 {
             member.resize(Set::PACKED_BYTES_MAX + 1, b'x');
         }
-        let is_new = keyspace.change(position, key, |entry| entry.get_mut::<Set>().unwrap().add(&member));
+        let is_new = keyspace.change(position, key, None, |entry| {
+            entry.get_mut::<Set>().unwrap().add(&member)
+        });
         assert_eq!(is_new, Some(members.insert(member)));
     }
 }
@@ -272,7 +274,7 @@ fn change_at_random(queues: Option<(QueuePolicy, bool)>, seed: u64) {
             13 => join_set(&mut keyspace, model, &key, &mut random),
             14..16 => {
                 let at = time(&mut random);
-                keyspace.change(keyspace.position(&key), &key, |entry| entry.set_expires_at(at));
+                keyspace.change(keyspace.position(&key), &key, None, |entry| entry.set_expires_at(at));
                 model.entry(key).and_modify(|(_, old)| *old = at);
             }
             16..19 => {

@@ -1,19 +1,17 @@
 //! Export: an RDB file that is written in small steps, while the keys go on changing.
 //! Guarantees that the file has exactly the data of the moment at which the export began. A scan writes the keys. A key that is about to
 //! change before the scan has reached it is written at once, and the scan leaves it out. So the process doesn't fork.
-//! Leaves to the image: to announce every change. Leaves to the caller: how much memory the export may take.
+//! Leaves to the caller: how much memory the export may take.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use crc::{Digest, Table};
 
 use super::section;
-use super::write::{
-    header, lowest_version, put_database, put_entry, put_metadata, put_scripts, put_sizes, version_of_entry,
-};
+use super::write::{header, lowest_version, put_database, put_entry, put_facts, put_sizes, version_of_entry};
 use crate::collections::memory::class_bytes;
 use crate::dump::{CRC, Dialect, Output, Target};
-use crate::{Cursor, DatabaseNumber, Entry, EventClasses, KeyPosition, Keyspace, Libraries, StoredScripts};
+use crate::{Cursor, DatabaseNumber, Entry, KeyPosition, Keyspace, Metadata, Observed, Observer};
 
 /// Maximum size of a part of the file.
 const PART_BYTES: usize = 64 << 10;
@@ -87,23 +85,16 @@ pub(crate) struct Export {
 }
 
 impl Export {
-    pub(crate) fn begin(
-        content: Content,
-        facts: &[(&str, &str)],
-        (libraries, scripts, event_classes): (&Libraries, &StoredScripts, EventClasses),
-        bytes_max: usize,
-    ) -> Self {
+    pub(crate) fn begin(content: Content, facts: &[(&str, &str)], metadata: &Metadata, bytes_max: usize) -> Self {
         let mut buffer = Buffer {
             bytes_max,
             ..Buffer::default()
         };
-        put_metadata(&mut buffer, facts, libraries, event_classes);
-        if content == Content::All {
-            put_scripts(&mut buffer, scripts);
-        }
+        put_facts(&mut buffer, facts);
+        metadata.write(&mut buffer, content == Content::All);
         Self {
             version_scan: Some(START),
-            version: lowest_version(libraries),
+            version: lowest_version(metadata),
             scan: (content == Content::All).then_some(START),
             changed: BTreeSet::new(),
             selected: None,
@@ -137,30 +128,6 @@ impl Export {
         }
         self.checksum.iter_mut().for_each(|checksum| checksum.update(&part));
         Ok(Some(part))
-    }
-
-    /// Writes a key that is about to change, unless it is written already.
-    #[cold]
-    pub(crate) fn before_change(&mut self, keyspace: &Keyspace, position: KeyPosition, key: &[u8]) {
-        let offset = offset_of(position);
-        if self.buffer.failure.is_some() || self.scan.is_none_or(|scan| offset < scan) || self.has_changed(offset, key)
-        {
-            return;
-        }
-        if self.buffer.reserve(changed_bytes(key)) {
-            self.changed.insert((offset, key.into()));
-        }
-        if let Some(entry) = keyspace.get(position, key) {
-            self.version = self.version.max(version_of_entry(entry, Dialect::default()));
-            self.write(position.database(), entry);
-        }
-    }
-
-    /// Fails the export if a database is about to be replaced as a whole, unless all of its keys are written.
-    pub(crate) fn before_replacing(&mut self, database: DatabaseNumber) {
-        if self.scan.is_some_and(|(current, _)| current <= database) {
-            self.buffer.fail(ExportError::DatabaseChanged);
-        }
     }
 
     /// Continues the first scan. Returns the header after its last step, and nothing before.
@@ -226,6 +193,32 @@ impl Export {
     fn select(&mut self, database: DatabaseNumber) {
         if self.selected.replace(database) != Some(database) {
             put_database(&mut self.buffer, database);
+        }
+    }
+}
+
+impl Observer for Export {
+    /// Writes a key that is about to change, unless it is written already. Fails if it is a whole database with keys that aren't.
+    fn before(&mut self, Observed { database, key, .. }: Observed<'_>) {
+        let Some(scan) = self.scan.filter(|_| self.buffer.failure.is_none()) else {
+            return;
+        };
+        let Some((position, key)) = key else {
+            if scan.0 <= database.number() {
+                self.buffer.fail(ExportError::DatabaseChanged);
+            }
+            return;
+        };
+        let offset = offset_of(position);
+        if offset < scan || self.has_changed(offset, key) {
+            return;
+        }
+        if self.buffer.reserve(changed_bytes(key)) {
+            self.changed.insert((offset, key.into()));
+        }
+        if let Some(entry) = database.get(key) {
+            self.version = self.version.max(version_of_entry(entry, Dialect::default()));
+            self.write(database.number(), entry);
         }
     }
 }

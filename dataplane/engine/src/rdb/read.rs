@@ -11,7 +11,7 @@ use self::arriving::Arriving;
 use super::source::Source;
 use super::{RdbError, section};
 use crate::dump::{Dialect, Input, skip_key_metadata, skip_module_data};
-use crate::{DatabaseNumber, EventClasses, Image, StoredScripts, types};
+use crate::{DatabaseNumber, Image, types};
 
 /// Last version without a checksum.
 const VERSION_WITHOUT_CHECKSUM: u16 = 4;
@@ -29,7 +29,7 @@ pub struct Read {
     pub skipped: u64,
     /// Length of the file in bytes.
     pub bytes: u64,
-    /// Facts about the writer of the file: names and values, in the order of the file.
+    /// Facts about the writer of the file: names and values, in the order of the file. Metadata is not among them.
     pub facts: Vec<(String, String)>,
 }
 
@@ -246,7 +246,7 @@ impl Reader<'_> {
             self.done.skipped += 1;
             return Ok(());
         };
-        if !self.image.within(database, |image| image.load(entry)) {
+        if !self.image.load(database, &self.key, entry) {
             return Err(RdbError::KeyExists {
                 key: self.shown_key(),
                 at: self.key_at,
@@ -257,7 +257,7 @@ impl Reader<'_> {
     }
 
     fn library(&mut self) -> Result<(), RdbError> {
-        let loaded = self.image.load_library(&self.source.string()?);
+        let loaded = self.image.loading().libraries.load(&self.source.string()?);
         let at = self.source.at();
         loaded.map_err(|source| RdbError::Library { at, source })?;
         self.source.set_image_bytes(self.image.memory_bytes())
@@ -282,18 +282,9 @@ impl Reader<'_> {
         let name = self.source.string()?.into_owned();
         self.source.grow(name.capacity())?;
         let value = self.source.string()?;
-        if let Some(script) = name.strip_prefix(StoredScripts::FACT) {
-            self.image.load_script(script, &value);
+        if self.image.loading().load_fact(&name, &value) {
             self.source.grow(0)?;
             return self.source.set_image_bytes(self.image.memory_bytes());
-        }
-        if name == EventClasses::NAME.as_bytes()
-            && let Some(classes) = EventClasses::parse(&value)
-        {
-            self.image.load_event_classes(classes);
-        }
-        if name == super::SEAL_FACT.as_bytes() {
-            self.image.load_seal(String::from_utf8_lossy(&value).parse().ok());
         }
         // An empty fact takes memory too.
         let bytes = size_of::<(String, String)>() + name.len() + value.len();

@@ -2,15 +2,13 @@
 
 use std::io::{Result, Write};
 
+use super::section;
 use super::sink::Sink;
-use super::{SEAL_FACT, section};
-use crate::dump::{Dialect, Output, Target, put_length, put_libraries, put_string, version_of};
-use crate::{Cursor, Database, DatabaseNumber, Entry, EventClasses, Image, Libraries, StoredScripts};
+use crate::dump::{Dialect, Output, Target, put_fact, put_length, put_string, version_of};
+use crate::{Cursor, Database, DatabaseNumber, Entry, Image, Metadata};
 
 /// Lowest version that has scores as bits. Redis 4 wrote it, and every server since reads it.
 const SCORES_VERSION: u16 = 8;
-/// Lowest version that has libraries. Redis 7.0 wrote it, and every server since reads it.
-const LIBRARIES_VERSION: u16 = 10;
 
 /// Number of keys that are written between checks for errors.
 const KEYS_AT_ONCE: usize = 4_096;
@@ -38,18 +36,15 @@ pub fn write_for(target: Target, image: &Image, facts: &[(&str, &str)], mut out:
 /// Not generic, so that the writer is compiled once, and optimized whoever calls it.
 fn write_file(target: Target, image: &Image, facts: &[(&str, &str)], out: &mut dyn Write) -> Result<Written> {
     let keyspace = image.keyspace();
-    let mut version = lowest_version(image.libraries());
+    let mut version = lowest_version(image.metadata());
     for database in keyspace.databases() {
         let raise = |entry: &Entry| version = version.max(version_of_entry(entry, target.dialect));
         database.scan(Cursor::START, usize::MAX, raise);
     }
     let mut sink = Sink::new(out);
     sink.put(header(version).as_bytes());
-    put_metadata(&mut sink, facts, image.libraries(), image.event_classes());
-    put_scripts(&mut sink, image.scripts());
-    if let Some(plan) = image.seal() {
-        put_fact(&mut sink, SEAL_FACT.as_bytes(), plan.to_string().as_bytes());
-    }
+    put_facts(&mut sink, facts);
+    image.metadata().write(&mut sink, true);
     for database in keyspace.databases() {
         put_database(&mut sink, database.number());
         put_sizes(&mut sink, database);
@@ -66,13 +61,9 @@ fn write_file(target: Target, image: &Image, facts: &[(&str, &str)], out: &mut d
     })
 }
 
-/// Returns the version of a file with these libraries and no keys.
-pub(super) fn lowest_version(libraries: &Libraries) -> u16 {
-    if libraries.is_empty() {
-        SCORES_VERSION
-    } else {
-        LIBRARIES_VERSION
-    }
+/// Returns the version of a file with this metadata and no keys.
+pub(super) fn lowest_version(metadata: &Metadata) -> u16 {
+    metadata.file_version().max(SCORES_VERSION)
 }
 
 /// Returns the lowest version that can hold an entry.
@@ -87,32 +78,10 @@ pub(super) fn header(version: u16) -> String {
     }
 }
 
-/// Writes the sections between the header and the keys.
-pub(super) fn put_metadata(
-    out: &mut impl Output,
-    facts: &[(&str, &str)],
-    libraries: &Libraries,
-    event_classes: EventClasses,
-) {
-    let event_classes = event_classes.to_string();
-    let setting = (!event_classes.is_empty()).then_some((EventClasses::NAME, event_classes.as_str()));
-    for (name, value) in facts.iter().chain(&setting) {
+pub(super) fn put_facts(out: &mut impl Output, facts: &[(&str, &str)]) {
+    for (name, value) in facts {
         put_fact(out, name.as_bytes(), value.as_bytes());
     }
-    put_libraries(out, libraries);
-}
-
-/// Writes the stored scripts, the oldest first.
-pub(super) fn put_scripts(out: &mut impl Output, scripts: &StoredScripts) {
-    for (name, code) in scripts.iter() {
-        put_fact(out, &[StoredScripts::FACT, name].concat(), code);
-    }
-}
-
-fn put_fact(out: &mut impl Output, name: &[u8], value: &[u8]) {
-    out.put(&[section::FACT]);
-    put_string(out, name);
-    put_string(out, value);
 }
 
 /// Selects the database of the next keys.

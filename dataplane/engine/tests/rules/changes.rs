@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use tenure_engine::command::{Call, Flags};
-use tenure_engine::{CommandError, Effect, Effects, EventClasses, Mode, OwnedArgs, Protocol, Reply};
+use tenure_engine::{CommandError, Effect, Effects, EventClasses, MetadataChange, Mode, OwnedArgs, Protocol, Reply};
 use tenure_types::{EvictionPolicy, WallTime};
 
 use crate::harness::{START_MILLIS, Shard, find, words};
@@ -14,7 +14,7 @@ const KEYS: [&str; 14] = [
 ];
 
 /// Initial data. `n` is missing, and `e` is the only key with an expiry.
-const DATA: [&str; 17] = [
+pub(crate) const DATA: [&str; 17] = [
     "SET s v",
     "SET s2 w",
     "SET i 5",
@@ -36,7 +36,7 @@ const DATA: [&str; 17] = [
 
 /// Commands and the keys that they change. Most lines were run on redis 7.0.15; where that reports other
 /// keys, a comment says so.
-const CASES: &[(&str, &str)] = &[
+pub(crate) const CASES: &[(&str, &str)] = &[
     ("APPEND s \"\"", ""), // redis: s
     ("APPEND n \"\"", "n"),
     ("GETDEL n", ""),
@@ -291,7 +291,10 @@ fn above_the_ceiling_a_command_is_refused_if_and_only_if_it_grows_and_changes_no
         let mut shard = Shard::new();
         DATA.iter().for_each(|line| drop(shard.run_alone(line)));
         let classes = EventClasses::parse(b"KEA").unwrap();
-        shard.primary.write(Effect::Notify { classes }).unwrap();
+        shard
+            .primary
+            .write_metadata(MetadataChange::Notify { classes })
+            .unwrap();
         shard.primary.take_effects();
         shard.primary
     };

@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use tenure_engine::slices::Slicing;
 use tenure_engine::{
     Aggregate, BitOperation, Combination, DatabaseNumber, Effect, EffectError, Effects, Hash, HashChange, Image,
-    ListChange, ListEnd, Mode, Operation, References, Register, Score, SetChange, SortedSetChange, StreamChange,
-    StreamEntryId, StringChange,
+    ListChange, ListEnd, MetadataChange, Mode, Operation, References, Register, Score, SetChange, SortedSetChange,
+    StreamChange, StreamEntryId, StringChange,
 };
 use tenure_types::{Epoch, WallTime};
 
@@ -312,18 +312,21 @@ fn stored_bytes_of_every_effect_stay() {
             },
             "530002",
         ),
-        (Effect::SetLibrary { name: to, code: v }, "5402746f0176"),
-        (Effect::RemoveLibrary { name: to }, "5502746f"),
         (
-            Effect::StoreScript {
+            Effect::Metadata(MetadataChange::SetLibrary { name: to, code: v }),
+            "5402746f0176",
+        ),
+        (Effect::Metadata(MetadataChange::RemoveLibrary { name: to }), "5502746f"),
+        (
+            Effect::Metadata(MetadataChange::StoreScript {
                 name: to,
                 code: v,
                 bytes_max: 3,
-            },
+            }),
             "5a02746f017603",
         ),
-        (Effect::ClearScripts, "5b"),
-        (Effect::Seal { plan: 300 }, "5cac02"),
+        (Effect::Metadata(MetadataChange::ClearScripts), "5b"),
+        (Effect::Metadata(MetadataChange::Seal { plan: 300 }), "5cac02"),
     ];
     for (effect, bytes) in cases {
         assert_eq!(hex(&encoded(&effect)), bytes, "{effect:?}");
@@ -454,14 +457,14 @@ fn effect((tag, key, bytes, number, more): &Parts) -> Effect<'_> {
             one: database(*number),
             other: database(number / 2),
         },
-        32 => Effect::SetLibrary { name: key, code: bytes },
-        33 => Effect::RemoveLibrary { name: key },
-        34 => Effect::StoreScript {
+        32 => Effect::Metadata(MetadataChange::SetLibrary { name: key, code: bytes }),
+        33 => Effect::Metadata(MetadataChange::RemoveLibrary { name: key }),
+        34 => Effect::Metadata(MetadataChange::StoreScript {
             name: key,
             code: bytes,
             bytes_max: *number,
-        },
-        35 => Effect::ClearScripts,
+        }),
+        35 => Effect::Metadata(MetadataChange::ClearScripts),
         _ => Effect::Tick,
     }
 }
@@ -545,8 +548,8 @@ proptest! {
         prop_assert_eq!(primary.keyspace().volatile(), replica.keyspace().volatile());
         replica.begin_turn(at(6), Mode::Primary);
         replica.write(Effect::Clear).unwrap();
-        replica.write(Effect::ClearScripts).unwrap();
-        let libraries_bytes = replica.libraries().memory_bytes();
+        replica.write_metadata(MetadataChange::ClearScripts).unwrap();
+        let libraries_bytes = replica.metadata().libraries.memory_bytes();
         prop_assert_eq!(replica.memory_bytes(), Image::new(options()).memory_bytes() + libraries_bytes);
     }
 }

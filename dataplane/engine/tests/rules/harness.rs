@@ -187,13 +187,13 @@ pub(crate) fn dump(image: &Image) -> Vec<String> {
             from = database.scan(cursor, 100, |entry| all.push(format!("{prefix}{}", shown(entry))));
         }
     }
-    let libraries = image.libraries().iter();
+    let libraries = image.metadata().libraries.iter();
     all.extend(libraries.map(|(name, code)| format!("library {} = {}", name.escape_ascii(), code.escape_ascii())));
     all.sort();
     all
 }
 
-fn shown(entry: &Entry) -> String {
+pub(crate) fn shown(entry: &Entry) -> String {
     let value = match entry.value() {
         ValueRef::String(bytes) => format!("{:?}", String::from_utf8_lossy(bytes)),
         ValueRef::Hash(hash) => {

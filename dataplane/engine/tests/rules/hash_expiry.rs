@@ -1,7 +1,9 @@
 //! Expiry of fields of hashes. The replies are those of Valkey 9.1.
 
 use tenure_engine::command::Call;
-use tenure_engine::{CommandError, Effect, Effects, EventClasses, Hash, Image, Mode, OwnedArgs, Random};
+use tenure_engine::{
+    CommandError, Effect, Effects, EventClasses, Hash, Image, MetadataChange, Mode, OwnedArgs, Random,
+};
 use tenure_types::WallTime;
 
 use crate::harness::{START_MILLIS, Shard, TextReply, find, run_any, words};
@@ -317,7 +319,10 @@ fn the_expiry_of_fields_is_an_event_of_hashes_and_of_expired_keys() {
     for (classes, expected) in [("Ehg", "hexpired del"), ("Ex", "hexpired"), ("El", "")] {
         let mut shard = after(&["HSETEX h PX 10 FIELDS 2 a 1 b 2"]);
         let classes = EventClasses::parse(classes.as_bytes()).unwrap();
-        shard.primary.write(Effect::Notify { classes }).unwrap();
+        shard
+            .primary
+            .write_metadata(MetadataChange::Notify { classes })
+            .unwrap();
         shard.pass(10);
         expire_all(&mut shard);
         let messages = shard.primary.take_messages().unwrap_or_default();

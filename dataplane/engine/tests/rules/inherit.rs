@@ -4,7 +4,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use tenure_engine::slices::seal_in;
 use tenure_engine::{
-    DatabaseNumber, Effect, Image, InheritError, ListChange, ListEnd, Operation, Parent, SetChange, Slots, rdb,
+    DatabaseNumber, Effect, Image, InheritError, ListChange, ListEnd, MetadataChange, Operation, Parent, SetChange,
+    Slots, rdb,
 };
 use tenure_types::{Epoch, WallTime};
 
@@ -63,10 +64,10 @@ fn record(kind: u8, from: &[u8], to: &[u8]) -> Vec<u8> {
             to,
             database: DatabaseNumber::FIRST,
         },
-        12 => Effect::SetLibrary {
+        12 => Effect::Metadata(MetadataChange::SetLibrary {
             name: b"one",
             code: &library,
-        },
+        }),
         13 => Effect::ClearDatabase,
         14 => Effect::Clear,
         _ => Effect::SwapDatabases {
@@ -113,12 +114,12 @@ proptest! {
 
 #[test]
 fn a_merge_joins_libraries_and_scripts_and_the_first_parent_wins() {
-    let library = |name, code| Effect::SetLibrary { name, code };
-    let script = Effect::StoreScript {
+    let library = |name, code| Effect::Metadata(MetadataChange::SetLibrary { name, code });
+    let script = Effect::Metadata(MetadataChange::StoreScript {
         name: b"abc",
         code: b"return 1",
         bytes_max: 1000,
-    };
+    });
     let first = encoded(&[library(b"both", b"#!lua name=both\n1")]);
     let second = encoded(&[
         library(b"both", b"#!lua name=both\n2"),
@@ -131,16 +132,19 @@ fn a_merge_joins_libraries_and_scripts_and_the_first_parent_wins() {
     follow(&mut child, &mut two, &second).unwrap();
     child.join(one);
     child.join(two);
-    assert_eq!(child.libraries().get(b"both"), Some(&b"#!lua name=both\n1"[..]));
-    assert!(child.libraries().get(b"own").is_some() && child.scripts().get(b"abc").is_some());
+    assert_eq!(
+        child.metadata().libraries.get(b"both"),
+        Some(&b"#!lua name=both\n1"[..])
+    );
+    assert!(child.metadata().libraries.get(b"own").is_some() && child.metadata().scripts.get(b"abc").is_some());
 }
 
 #[test]
 fn the_libraries_of_a_parent_count_as_memory_of_the_child_before_the_join() {
-    let record = encoded(&[Effect::SetLibrary {
+    let record = encoded(&[Effect::Metadata(MetadataChange::SetLibrary {
         name: b"own",
         code: b"#!lua name=own\n",
-    }]);
+    })]);
     let expected = replayed(std::slice::from_ref(&record)).memory_bytes();
     for is_in_snapshot in [true, false] {
         let mut child = Image::new(options());
@@ -168,11 +172,11 @@ fn a_seal_is_the_last_effect_and_is_kept_by_snapshots_but_not_by_children() {
     let (mut file, mut loaded) = (Vec::new(), Image::new(options()));
     rdb::write(&parent, &[], &mut file).unwrap();
     rdb::read(&file[..], &mut loaded, |_, _| true).unwrap();
-    assert_eq!((loaded.seal(), loaded.digest()), (Some(7), parent.digest()));
+    assert_eq!((loaded.metadata().seal, loaded.digest()), (Some(7), parent.digest()));
 
     let mut child = Image::new(options());
     let inherited = child.inherit(loaded, Slots::all());
     assert_eq!(inherited.seal(), Some(7));
     child.join(inherited);
-    assert_eq!((child.seal(), child.keyspace().len()), (None, 1));
+    assert_eq!((child.metadata().seal, child.keyspace().len()), (None, 1));
 }

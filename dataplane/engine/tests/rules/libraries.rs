@@ -1,7 +1,7 @@
 //! Libraries of functions: their first lines, changes, limits and payloads.
 
 use tenure_engine::rdb::{self, RdbError};
-use tenure_engine::{Effect, Image, Libraries};
+use tenure_engine::{Effect, Image, Libraries, MetadataChange};
 use tenure_types::WallTime;
 
 use crate::harness::{Shard, dump, options};
@@ -16,7 +16,7 @@ fn code(name: &str, bytes: usize) -> Vec<u8> {
 
 fn set(image: &mut Image, name: &str, code: &[u8]) {
     let name = name.as_bytes();
-    image.write(Effect::SetLibrary { name, code }).unwrap();
+    image.write_metadata(MetadataChange::SetLibrary { name, code }).unwrap();
 }
 
 fn with(codes: &[(&str, usize)]) -> Image {
@@ -83,7 +83,10 @@ fn only_its_own_effects_change_a_library_and_replicas_repeat_them() {
     set(&mut shard.primary, "a", b"old");
     set(&mut shard.primary, "a", &code("a", 0));
     set(&mut shard.primary, "c", &code("c", 0));
-    let applied = shard.primary.write(Effect::RemoveLibrary { name: b"c" }).unwrap();
+    let applied = shard
+        .primary
+        .write_metadata(MetadataChange::RemoveLibrary { name: b"c" })
+        .unwrap();
     assert_eq!((applied.added, applied.removed), (0, 1));
     let effects = shard.primary.take_effects();
     let now = WallTime::from_unix_millis(shard.now_millis);
@@ -93,9 +96,9 @@ fn only_its_own_effects_change_a_library_and_replicas_repeat_them() {
     for line in ["SET k v", "SWAPDB 0 1", "FLUSHDB", "FLUSHALL"] {
         assert_eq!(shard.run(line), "OK");
         for image in [&shard.primary, &shard.replica] {
-            let names: Vec<_> = image.libraries().iter().map(|(name, _)| name).collect();
+            let names: Vec<_> = image.metadata().libraries.iter().map(|(name, _)| name).collect();
             assert_eq!(names, [b"a", b"b"], "after {line}");
-            assert_eq!(image.libraries().get(b"a"), Some(&code("a", 0)[..]));
+            assert_eq!(image.metadata().libraries.get(b"a"), Some(&code("a", 0)[..]));
         }
     }
     assert_eq!(shard.primary.digest(), shard.replica.digest());
@@ -104,11 +107,11 @@ fn only_its_own_effects_change_a_library_and_replicas_repeat_them() {
 #[test]
 fn a_reply_that_depends_on_libraries_waits_for_every_change_of_one() {
     for effect in [
-        Effect::SetLibrary { name: b"a", code: b"" },
-        Effect::RemoveLibrary { name: b"b" },
+        Effect::Metadata(MetadataChange::SetLibrary { name: b"a", code: b"" }),
+        Effect::Metadata(MetadataChange::RemoveLibrary { name: b"b" }),
     ] {
         let mut image = Image::new(options());
-        let _ = image.libraries().get(b"a");
+        let _ = image.metadata().libraries.get(b"a");
         assert!(image.lookups().keys.is_empty());
         image.look_at_metadata();
         image.write(effect).unwrap();
@@ -121,23 +124,28 @@ fn a_reply_that_depends_on_libraries_waits_for_every_change_of_one() {
 #[test]
 fn the_revision_tells_whether_libraries_are_the_same() {
     let mut image = with(&[("a", 0)]);
-    let mut revisions = vec![Libraries::default().revision(), image.libraries().revision()];
+    let mut revisions = vec![Libraries::default().revision(), image.metadata().libraries.revision()];
     for (name, code) in [("b", code("b", 0)), ("a", code("a", 50)), ("a", code("b", 0))] {
         set(&mut image, name, &code);
-        revisions.push(image.libraries().revision());
+        revisions.push(image.metadata().libraries.revision());
     }
     let last = *revisions.last().unwrap();
     image.begin_undoable(usize::MAX);
-    image.write(Effect::RemoveLibrary { name: b"b" }).unwrap();
-    revisions.push(image.libraries().revision());
+    image
+        .write_metadata(MetadataChange::RemoveLibrary { name: b"b" })
+        .unwrap();
+    revisions.push(image.metadata().libraries.revision());
     image.roll_back();
-    assert_eq!(image.libraries().revision(), last);
+    assert_eq!(image.metadata().libraries.revision(), last);
     revisions.sort_unstable();
     revisions.dedup();
     assert_eq!(revisions.len(), 6);
 
     let (one, other) = (with(&[("a", 0), ("b", 9)]), with(&[("b", 50), ("a", 0), ("b", 9)]));
-    assert_eq!(one.libraries().revision(), other.libraries().revision());
+    assert_eq!(
+        one.metadata().libraries.revision(),
+        other.metadata().libraries.revision()
+    );
 }
 
 #[test]
@@ -151,7 +159,7 @@ fn libraries_count_towards_the_memory_limit() {
     assert!(image.is_over_limit());
     // Up to twice the limit may be taken, as by every command.
     let mut add = |bytes| {
-        image.write(Effect::SetLibrary {
+        image.write_metadata(MetadataChange::SetLibrary {
             name: b"c",
             code: &code("c", bytes),
         })
@@ -160,7 +168,7 @@ fn libraries_count_towards_the_memory_limit() {
     let error = add(150_000).unwrap_err();
     assert!(error.to_string().starts_with("OOM "), "{error}");
     for name in [b"a", b"b", b"c"] {
-        image.write(Effect::RemoveLibrary { name }).unwrap();
+        image.write_metadata(MetadataChange::RemoveLibrary { name }).unwrap();
     }
     assert_eq!(image.memory_bytes(), empty_bytes);
 }
@@ -171,7 +179,8 @@ fn all_libraries_together_have_a_bounded_length() {
     let image = with(&[("a", half), ("b", 100)]);
     let admits = |name: &str, bytes: usize| {
         image
-            .libraries()
+            .metadata()
+            .libraries
             .admit([(name.as_bytes(), &*code(name, bytes))].into_iter())
     };
     assert_eq!(admits("c", half - 100), Ok(()));
@@ -185,9 +194,21 @@ fn all_libraries_together_have_a_bounded_length() {
     assert!(admits("a", max - 99).is_err());
     // Several are admitted together or not at all.
     let two = with(&[("c", half - 200), ("d", 101)]);
-    assert!(image.libraries().admit(two.libraries().iter()).is_err());
+    assert!(
+        image
+            .metadata()
+            .libraries
+            .admit(two.metadata().libraries.iter())
+            .is_err()
+    );
     let two = with(&[("c", half - 200), ("d", 100)]);
-    assert!(image.libraries().admit(two.libraries().iter()).is_ok());
+    assert!(
+        image
+            .metadata()
+            .libraries
+            .admit(two.metadata().libraries.iter())
+            .is_ok()
+    );
 }
 
 #[test]
@@ -214,7 +235,7 @@ fn a_file_whose_libraries_cannot_be_stored_is_refused() {
             matches!(&error, RdbError::Library { source, .. } if source.to_string() == expected),
             "{error:?}"
         );
-        let error = Libraries::of_dump(&image.libraries().dump()).unwrap_err();
+        let error = Libraries::of_dump(&image.metadata().libraries.dump()).unwrap_err();
         assert_eq!(error.to_string(), format!("ERR {expected}"));
     }
 }
@@ -279,6 +300,6 @@ fn libraries_are_part_of_a_snapshot() {
     let mut copy = Image::new(options());
     rdb::read(&file[..], &mut copy, |_, _| false).unwrap();
     assert_eq!(dump(&copy), dump(&image));
-    assert_eq!(copy.libraries(), image.libraries());
+    assert_eq!(copy.metadata().libraries, image.metadata().libraries);
     assert_ne!(copy.digest(), Image::new(options()).digest());
 }

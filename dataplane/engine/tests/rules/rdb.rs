@@ -1,7 +1,9 @@
 //! RDB files that are written here. `dataplane/compat` tests that other servers read them, and that their files are read here.
 
 use tenure_engine::rdb::{self, RdbError, Written};
-use tenure_engine::{Effect, HashChange, Image, ListChange, ListEnd, Random, Score, SetChange, SortedSetChange};
+use tenure_engine::{
+    Effect, HashChange, Image, ListChange, ListEnd, MetadataChange, Random, Score, SetChange, SortedSetChange,
+};
 use tenure_types::WallTime;
 
 use crate::harness::{self, Shard, dump, options};
@@ -39,7 +41,9 @@ fn write_some(image: &mut Image, random: &mut Random) {
         6 => {
             let name = [b'a' + random.next().to_le_bytes()[0] % 26];
             let code = &[b"#!lua name=", &name[..], b"\n", &text(random)].concat();
-            image.write(Effect::SetLibrary { name: &name, code }).unwrap();
+            image
+                .write_metadata(MetadataChange::SetLibrary { name: &name, code })
+                .unwrap();
         }
         0 => {
             let longest = [1, 20, 70, 1_100, 200_000][random.below(5)];
@@ -128,7 +132,9 @@ fn stored_bytes_never_change() {
 fn stored_bytes_of_libraries_never_change() {
     let mut image = Image::new(options());
     let code = b"#!lua name=a\n";
-    image.write(Effect::SetLibrary { name: b"a", code }).unwrap();
+    image
+        .write_metadata(MetadataChange::SetLibrary { name: b"a", code })
+        .unwrap();
     image.write(Effect::set(b"k", b"v")).unwrap();
     let expected = b"REDIS0010\xfa\ntenure-ver\x050.1.0\xf5\r#!lua name=a\n\xfe\x00\xfb\x01\x00\x00\x01k\x01v\xff";
     let file = written(&image);

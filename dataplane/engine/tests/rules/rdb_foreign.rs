@@ -1,7 +1,9 @@
 //! RDB files in the formats of other servers, made by hand: supported and unsupported content, and damage.
 
 use tenure_engine::rdb::{self, Limits, RdbError, Read};
-use tenure_engine::{Effect, HashChange, Image, ListChange, ListEnd, Score, SetChange, SortedSetChange};
+use tenure_engine::{
+    Effect, HashChange, Image, ListChange, ListEnd, MetadataChange, Score, SetChange, SortedSetChange,
+};
 use tenure_types::WallTime;
 
 use crate::harness::{self, dump, options};
@@ -46,7 +48,7 @@ fn what_may_stand_between_keys_is_skipped() {
         b"\x0e\x01l\x00",
     ];
     let (image, read) = read("REDIS0011", &sections).unwrap();
-    assert_eq!((read.keys, read.skipped, image.libraries().len()), (4, 3, 1));
+    assert_eq!((read.keys, read.skipped, image.metadata().libraries.len()), (4, 3, 1));
     assert_eq!(read.facts, [("redis-ver".to_owned(), "7.2.4".to_owned())]);
     let expires = |key: &[u8]| {
         let entry = image.keyspace().get(image.keyspace().position(key), key).unwrap();
@@ -394,7 +396,7 @@ fn whole() -> Vec<u8> {
     let members = vec![&b"m"[..], b"5"];
     image.write(Effect::change(b"u", SetChange::Add { members })).unwrap();
     let (name, code) = (b"a", b"#!lua name=a\n");
-    image.write(Effect::SetLibrary { name, code }).unwrap();
+    image.write_metadata(MetadataChange::SetLibrary { name, code }).unwrap();
     let mut file = Vec::new();
     rdb::write(&image, &[("a", "b")], &mut file).unwrap();
     file

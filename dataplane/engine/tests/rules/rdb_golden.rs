@@ -49,7 +49,7 @@ fn every_key_that_a_server_saved_is_read_as_it_was_written() {
 
         let (image, read) = read(file).unwrap();
         assert_eq!(commands(&image), expected);
-        assert_eq!((read.skipped, image.libraries().len()), (0, libraries));
+        assert_eq!((read.skipped, image.metadata().libraries.len()), (0, libraries));
 
         // Keys that are not wanted are skipped.
         let of_others = rdb::read(file, &mut Image::new(options()), |_, _| false).unwrap();

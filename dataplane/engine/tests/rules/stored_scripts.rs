@@ -1,13 +1,15 @@
 //! Scripts of SCRIPT LOAD: their limit, their undo, and their way through snapshots.
 
-use tenure_engine::{Effect, Image, rdb};
+use tenure_engine::{Image, MetadataChange, rdb};
 
 use crate::harness::options;
 
 /// Stores a script of 10,000 bytes, with room for three.
 fn store(image: &mut Image, name: &str) {
     let (name, code, bytes_max) = (name.as_bytes(), &[b' '; 10_000], 35_000);
-    image.write(Effect::StoreScript { name, code, bytes_max }).unwrap();
+    image
+        .write_metadata(MetadataChange::StoreScript { name, code, bytes_max })
+        .unwrap();
 }
 
 fn with(names: &[&str]) -> Image {
@@ -17,7 +19,7 @@ fn with(names: &[&str]) -> Image {
 }
 
 fn names(image: &Image) -> String {
-    let names = image.scripts().iter();
+    let names = image.metadata().scripts.iter();
     names.map(|(name, _)| String::from_utf8_lossy(name)).collect()
 }
 
@@ -27,9 +29,11 @@ fn scripts_count_as_memory_and_the_oldest_make_room() {
     assert_eq!(names(&image), "abd");
     assert!(image.memory_bytes() >= with(&[]).memory_bytes() + 30_000);
     let (name, code, bytes_max) = (b"e", b"too large", 1);
-    image.write(Effect::StoreScript { name, code, bytes_max }).unwrap();
+    image
+        .write_metadata(MetadataChange::StoreScript { name, code, bytes_max })
+        .unwrap();
     assert_eq!(names(&image), "e", "the newest one stays");
-    image.write(Effect::ClearScripts).unwrap();
+    image.write_metadata(MetadataChange::ClearScripts).unwrap();
     assert_eq!(image.memory_bytes(), with(&[]).memory_bytes());
 }
 
@@ -55,7 +59,7 @@ fn an_undo_restores_the_scripts_in_their_order() {
     image.begin_undoable(usize::MAX);
     store(&mut image, "b");
     store(&mut image, "d");
-    image.write(Effect::ClearScripts).unwrap();
+    image.write_metadata(MetadataChange::ClearScripts).unwrap();
     store(&mut image, "a");
     image.roll_back();
     assert_eq!((names(&image), image.digest(), image.memory_bytes()), before);

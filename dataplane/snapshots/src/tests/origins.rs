@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use object_store::path::Path;
 use object_store::{ObjectStoreExt, PutPayload};
-use tenure_engine::{Effect, EventClasses, Image, key_slot, rdb};
+use tenure_engine::{Effect, EventClasses, Image, MetadataChange, key_slot, rdb};
 use tenure_log::{Delete, Log};
 use tenure_types::{Clock, GroupId, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
@@ -221,9 +221,9 @@ async fn an_import_takes_all_libraries_but_only_keys_of_the_slots_that_have_not_
             .unwrap();
     }
     let (name, code) = (b"l", b"#!lua name=l\n");
-    image.write(Effect::SetLibrary { name, code }).unwrap();
+    image.write_metadata(MetadataChange::SetLibrary { name, code }).unwrap();
     let classes = EventClasses::parse(b"KA").unwrap();
-    image.write(Effect::Notify { classes }).unwrap();
+    image.write_metadata(MetadataChange::Notify { classes }).unwrap();
     let mut file = Vec::new();
     rdb::write(&image, &[], &mut file).unwrap();
     let path = Path::from("imports/dump.rdb");
@@ -245,9 +245,9 @@ async fn an_import_takes_all_libraries_but_only_keys_of_the_slots_that_have_not_
     world.settle().await;
     let mut begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.manifest.keys, 2);
-    assert_eq!(begun.image.libraries(), image.libraries());
+    assert_eq!(begun.image.metadata().libraries, image.metadata().libraries);
     assert_eq!(
-        begun.image.event_classes(),
+        begun.image.metadata().event_classes,
         EventClasses::default(),
         "settings are not imported"
     );
@@ -562,8 +562,10 @@ async fn a_child_gets_its_slots_of_all_parents_up_to_their_seals_once_it_has_an_
         last: 12_287,
     }];
     world.order(&[order]);
-    first.write(&[Effect::Seal { plan: 3 }]).await;
-    second.write(&[Effect::Seal { plan: 3 }]).await;
+    first.write(&[Effect::Metadata(MetadataChange::Seal { plan: 3 })]).await;
+    second
+        .write(&[Effect::Metadata(MetadataChange::Seal { plan: 3 })])
+        .await;
     world.settle().await;
     let reported = world.reported(child);
     assert_eq!((reported.snapshots.len(), reported.failure), (0, None));

@@ -9,7 +9,7 @@ use futures::StreamExt;
 use object_store::ObjectStore;
 use object_store::memory::InMemory;
 use tenure_engine::slices::Slicing;
-use tenure_engine::{DatabaseNumber, Effect, Image, ImageOptions};
+use tenure_engine::{DatabaseNumber, Effect, Image, ImageOptions, MetadataChange};
 use tenure_log::{
     Append, Create, Draft, EngineVersion, Fence, Log, ManualClock, MemoryLog, MemoryOptions, StreamStatus,
 };
@@ -430,7 +430,8 @@ impl Writer {
                 .select(DatabaseNumber::new(number % 50 % 3).unwrap_or_default());
             let code = format!("#!lua name=l\n{}", number % 1000);
             let (name, code) = (b"l", code.as_bytes());
-            self.write(&[set, Effect::SetLibrary { name, code }]).await;
+            self.write(&[set, Effect::Metadata(MetadataChange::SetLibrary { name, code })])
+                .await;
             self.image.select(DatabaseNumber::FIRST);
         }
     }

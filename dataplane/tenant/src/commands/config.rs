@@ -10,7 +10,7 @@ mod settings;
 use std::collections::BTreeMap;
 
 use tenure_engine::command::{Flags, specs};
-use tenure_engine::{CommandError, Effect, EventClasses, glob};
+use tenure_engine::{CommandError, EventClasses, MetadataChange, glob};
 use tenure_ownership::Standing;
 
 use super::argument::{integer, is, names, to_text};
@@ -29,7 +29,7 @@ const GET: SessionCommand = SessionCommand::new(
 );
 
 fn get(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
-    let settings = settings(call.replica, call.turn.image().event_classes());
+    let settings = settings(call.replica, call.turn.image().metadata().event_classes);
     let mut found: BTreeMap<String, &str> = BTreeMap::new();
     for wanted in names(call.args.from(2))?.iter() {
         let pattern = wanted.to_ascii_lowercase();
@@ -86,7 +86,7 @@ const SET: SessionCommand = SessionCommand::new(
 /// Changes all given settings, or none if there is an error.
 fn set(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let args = names(call.args.from(2))?;
-    let current = settings(call.replica, call.turn.image().event_classes());
+    let current = settings(call.replica, call.turn.image().metadata().event_classes);
     let (mut changes, mut event_classes) = (Vec::new(), None);
     for at in (0..args.len()).step_by(2) {
         let (Some(name), Some(value)) = (args.get(at), args.get(at + 1)) else {
@@ -124,9 +124,9 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         // Cluster clients send the command to all nodes, and fail unless all succeed. A replica gets the setting from its primary.
         Some(_) if call.turn.standing() == Standing::Replica && !call.client.is_forwarded() => {}
         // Subscribers send it at their start.
-        Some(classes) if call.client.is_reader() && call.turn.image().event_classes() == classes => {}
+        Some(classes) if call.client.is_reader() && call.turn.image().metadata().event_classes == classes => {}
         Some(classes) => call.turn.change_metadata(args.bytes(), |image| {
-            image.write(Effect::Notify { classes })?;
+            image.write_metadata(MetadataChange::Notify { classes })?;
             Ok(())
         })?,
         None => {}

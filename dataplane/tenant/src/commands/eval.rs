@@ -46,13 +46,13 @@ pub(super) const EVALSHA_RO: SessionCommand = SessionCommand::new(
 type Find = fn(&mut SessionCall<'_, '_>, &Interpreter) -> Result<Script, SessionError>;
 
 fn by_text(call: &mut SessionCall<'_, '_>, interpreter: &Interpreter) -> Result<Script, SessionError> {
-    let (text, stored) = (&call.args[1], call.turn.image().scripts());
+    let (text, stored) = (&call.args[1], &call.turn.image().metadata().scripts);
     let script = (&*Interpreter::name(text), text);
     Ok(call.replica.scripts.compile(interpreter, stored, script, Kind::Local)?)
 }
 
 fn by_hash(call: &mut SessionCall<'_, '_>, interpreter: &Interpreter) -> Result<Script, SessionError> {
-    let stored = call.turn.image().scripts();
+    let stored = &call.turn.image().metadata().scripts;
     let found = call.replica.scripts.find(interpreter, stored, &call.args[1]);
     if found.is_err() && call.turn.standing() == Standing::Sealed {
         // The stored scripts have gone with the data.

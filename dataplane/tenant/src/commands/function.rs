@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use tenure_engine::command::{Flags, specs};
-use tenure_engine::{CommandError, Effect, Image, Libraries, Reply, glob};
+use tenure_engine::{CommandError, Effect, Image, Libraries, MetadataChange, Reply, glob};
 
 use super::argument::to_text;
 use super::container::help;
@@ -51,13 +51,13 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let mut functions = current(call)?;
     functions.remove(name);
     functions.add(&*interpreter(call)?, name, code, Instant::now())?;
-    if !replaces && call.turn.image().libraries().get(name).is_some() {
+    if !replaces && call.turn.image().metadata().libraries.get(name).is_some() {
         let name = to_text(name);
         return Err(SessionError::LibraryExists { name });
     }
     call.turn.change_metadata(args.bytes(), |image| {
-        image.libraries().admit([(name, code)].into_iter())?;
-        image.write(Effect::SetLibrary { name, code })?;
+        image.metadata().libraries.admit([(name, code)].into_iter())?;
+        image.write_metadata(MetadataChange::SetLibrary { name, code })?;
         Ok(())
     })?;
     keep(call, functions);
@@ -69,13 +69,13 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
 pub(super) fn current(call: &mut SessionCall<'_, '_>) -> Result<Functions, SessionError> {
     let interpreter = interpreter(call)?;
     call.turn.look_at_metadata();
-    let libraries = call.turn.image().libraries();
+    let libraries = &call.turn.image().metadata().libraries;
     Ok(call.replica.scripts.functions(&interpreter, libraries)?)
 }
 
 /// Keeps functions that were compiled for a change of the libraries.
 fn keep(call: &mut SessionCall<'_, '_>, functions: Functions) {
-    let revision = call.turn.image().libraries().revision();
+    let revision = call.turn.image().metadata().libraries.revision();
     call.replica.scripts.keep_functions(functions, revision);
 }
 
@@ -87,9 +87,9 @@ const DELETE: SessionCommand = SessionCommand::new(
         let name = &call.args[2];
         let mut is_missing = false;
         call.turn.change_metadata(call.args.bytes(), |image| {
-            is_missing = image.libraries().get(name).is_none();
+            is_missing = image.metadata().libraries.get(name).is_none();
             if !is_missing {
-                image.write(Effect::RemoveLibrary { name })?;
+                image.write_metadata(MetadataChange::RemoveLibrary { name })?;
             }
             Ok(())
         })?;
@@ -118,13 +118,15 @@ const FLUSH: SessionCommand = SessionCommand::new(
 
 /// Removes all libraries, and adds these.
 fn replace_all(image: &mut Image, new: &Libraries) -> Result<(), CommandError> {
-    let names: Vec<_> = image.libraries().iter().map(|(name, _)| name.to_vec()).collect();
-    let removals = names.iter().map(|name| Effect::RemoveLibrary { name });
-    image.write_all(removals.chain(additions(new)))
+    let libraries = &image.metadata().libraries;
+    let names: Vec<_> = libraries.iter().map(|(name, _)| name.to_vec()).collect();
+    let removals = names.iter().map(|name| MetadataChange::RemoveLibrary { name });
+    image.write_all(removals.map(Effect::Metadata).chain(additions(new)))
 }
 
 fn additions(libraries: &Libraries) -> impl Iterator<Item = Effect<'_>> {
-    libraries.iter().map(|(name, code)| Effect::SetLibrary { name, code })
+    let add = |(name, code)| Effect::Metadata(MetadataChange::SetLibrary { name, code });
+    libraries.iter().map(add)
 }
 
 const DUMP: SessionCommand = SessionCommand::new(
@@ -134,7 +136,7 @@ const DUMP: SessionCommand = SessionCommand::new(
     ),
     |call| {
         call.turn.look_at_metadata();
-        let payload = call.turn.image().libraries().dump();
+        let payload = call.turn.image().metadata().libraries.dump();
         call.reply.bulk(&payload);
         Ok(Next::Continue)
     },
@@ -165,7 +167,7 @@ fn restore(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         functions = current(call)?;
     }
     for (name, _) in restored.iter() {
-        if !replaces && !flushes && call.turn.image().libraries().get(name).is_some() {
+        if !replaces && !flushes && call.turn.image().metadata().libraries.get(name).is_some() {
             let name = to_text(name);
             return Err(SessionError::RestoredExists { name });
         }
@@ -179,7 +181,7 @@ fn restore(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         if flushes {
             return replace_all(image, &restored);
         }
-        image.libraries().admit(restored.iter())?;
+        image.metadata().libraries.admit(restored.iter())?;
         image.write_all(additions(&restored))
     })?;
     keep(call, functions);
@@ -206,7 +208,7 @@ fn list(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         }
     }
     let functions = current(call)?;
-    let libraries = call.turn.image().libraries();
+    let libraries = &call.turn.image().metadata().libraries;
     let pattern = glob::Pattern::new(pattern.unwrap_or(b"*"))?;
     let wanted: Vec<_> = libraries.iter().filter(|(name, _)| pattern.matches(name)).collect();
     pattern.check()?;
@@ -254,7 +256,7 @@ const STATS: SessionCommand = SessionCommand::new(
     ),
     |call| {
         let running = call.turn.paused_script();
-        let libraries = call.turn.image().libraries().len();
+        let libraries = call.turn.image().metadata().libraries.len();
         let functions = call.replica.scripts.function_count();
         let reply = &mut *call.reply;
         reply.map(2);

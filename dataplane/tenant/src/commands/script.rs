@@ -1,7 +1,7 @@
 //! SCRIPT: the stored scripts of this shard, and the end of a long one.
 //! Cluster clients send LOAD and FLUSH to all nodes. On a replica they change only the local scripts.
 
-use tenure_engine::Effect;
+use tenure_engine::MetadataChange;
 use tenure_engine::command::{Flags, newer, specs};
 use tenure_scripts::Interpreter;
 
@@ -30,7 +30,7 @@ const EXISTS: SessionCommand = SessionCommand::new(
     |call| {
         let hashes = call.args.from(2);
         call.turn.look_at_metadata();
-        let stored = call.turn.image().scripts();
+        let stored = &call.turn.image().metadata().scripts;
         call.reply.array(hashes.len());
         for hash in hashes.iter() {
             call.reply.integer(call.replica.scripts.has(stored, hash).into());
@@ -50,7 +50,7 @@ fn flush(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     check_flush_mode(call, "SCRIPT")?;
     if !call.turn.acts_as_replica() {
         call.turn
-            .change_metadata(0, |image| image.write(Effect::ClearScripts).map(drop))?;
+            .change_metadata(0, |image| image.write_metadata(MetadataChange::ClearScripts).map(drop))?;
     }
     call.replica.scripts.flush();
     call.reply.ok();
@@ -94,13 +94,14 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let sha = Interpreter::name(code);
     call.turn.look_at_metadata();
     let is_replica = call.turn.acts_as_replica();
-    let (name, stored) = (sha.as_bytes(), call.turn.image().scripts());
+    let (name, stored) = (sha.as_bytes(), &call.turn.image().metadata().scripts);
     let kind = if is_replica { Kind::Local } else { Kind::Stored };
     scripts.compile(&interpreter, stored, (&sha, code), kind)?;
     if stored.get(name).is_none() && !is_replica {
         let bytes_max = call.replica.cluster().spec.memory_bytes / MEMORY_SHARE;
         call.turn.change_metadata(code.len(), |image| {
-            scripts.note_evicted(image.write(Effect::StoreScript { name, code, bytes_max })?.removed);
+            let stored = image.write_metadata(MetadataChange::StoreScript { name, code, bytes_max })?;
+            scripts.note_evicted(stored.removed);
             Ok(())
         })?;
     }
@@ -114,7 +115,8 @@ const SHOW: SessionCommand = SessionCommand::new(
         .doc("Returns a cached script, by its SHA-1.", "O(N) for a script of N bytes"),
     |call| {
         call.turn.look_at_metadata();
-        let text = call.replica.scripts.text(call.turn.image().scripts(), &call.args[2]);
+        let stored = &call.turn.image().metadata().scripts;
+        let text = call.replica.scripts.text(stored, &call.args[2]);
         call.reply.bulk(&text.ok_or(LoadError::NoScript)?);
         Ok(Next::Continue)
     },

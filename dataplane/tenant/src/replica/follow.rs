@@ -78,7 +78,7 @@ async fn follow_on(replica: &Replica) -> Result<Infallible, Halted> {
     }
     claim_address(replica).await;
     if !replica.phase().is_resting() {
-        replica.scripts.resume(replica.state.borrow().image.scripts());
+        replica.scripts.resume(&replica.state.borrow().image.metadata().scripts);
     }
     replica.check_unsealed()?;
     if replica.phase().is_catching_up() {
@@ -226,7 +226,7 @@ impl Replica {
     }
 
     fn check_unsealed(&self) -> Result<(), Halted> {
-        let seal = self.state.borrow().image.seal();
+        let seal = self.state.borrow().image.metadata().seal;
         seal.map_or(Ok(()), |_| Err(Halted::Sealed))
     }
 

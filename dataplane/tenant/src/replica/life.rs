@@ -202,7 +202,7 @@ impl Replica {
             self.end_role(actions.demote);
         }
         if actions.resume_scripts {
-            self.scripts.resume(self.state.borrow().image.scripts());
+            self.scripts.resume(&self.state.borrow().image.metadata().scripts);
         }
         if let Some(listed) = self.signals.listed.get().filter(|_| actions.poll) {
             listed.send_replace(());

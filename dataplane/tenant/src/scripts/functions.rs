@@ -131,7 +131,7 @@ fn key(function: &Script) -> Vec<u8> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
-    use tenure_engine::{Effect, Image, ImageOptions};
+    use tenure_engine::{Image, ImageOptions, MetadataChange};
     use tenure_scripts::Options;
 
     use super::*;
@@ -160,7 +160,7 @@ mod tests {
                 "#!lua name={name}\nlocal large = ('x'):rep(2^20) for f in ('{letters}'):gmatch('.') do redis.register_function(f, type) end"
             );
             let (name, code) = (name.as_bytes(), code.as_bytes());
-            image.write(Effect::SetLibrary { name, code }).unwrap();
+            image.write_metadata(MetadataChange::SetLibrary { name, code }).unwrap();
         }
         image
     }
@@ -169,7 +169,9 @@ mod tests {
     fn a_function_can_move_to_another_library() {
         let (interpreter, mut functions) = (interpreter(), Functions::default());
         for libraries in [[("a", "f"), ("b", "g")], [("a", "fg"), ("b", "h")]] {
-            functions.update(&interpreter, image(&libraries).libraries()).unwrap();
+            functions
+                .update(&interpreter, &image(&libraries).metadata().libraries)
+                .unwrap();
         }
         assert_eq!((functions.of(b"a").len(), functions.of(b"b").len()), (2, 1));
     }
@@ -189,10 +191,10 @@ mod tests {
     fn a_library_that_exceeds_a_limit_is_an_error_and_is_loaded_later() {
         let (interpreter, mut functions, image) = (interpreter(), Functions::default(), image(&[("a", "f")]));
         interpreter.limit_memory(1 << 19);
-        let failed = functions.update(&interpreter, image.libraries());
+        let failed = functions.update(&interpreter, &image.metadata().libraries);
         assert!(matches!(failed, Err(LoadError::LibraryNotLoaded { .. })), "{failed:?}");
         interpreter.limit_memory(16 << 20);
-        functions.update(&interpreter, image.libraries()).unwrap();
+        functions.update(&interpreter, &image.metadata().libraries).unwrap();
         assert!(functions.get(b"F").is_some());
     }
 }

@@ -501,9 +501,9 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "export-before-change",
-        file: "dataplane/engine/src/image/apply.rs",
-        text: "export.before_change(&self.keyspace, position, key);",
-        without: "let _ = export;",
+        file: "dataplane/engine/src/keyspace/observer.rs",
+        text: "self.show(Observer::before, position.database(), Some((position, key)));",
+        without: "",
         target: "--package tenure-engine --test rules",
         test: "rdb_export::the_file_has_the_data_of_the_moment_at_which_the_export_began",
     },

@@ -8,8 +8,8 @@ use tenure_types::EvictionPolicy;
 use super::*;
 use crate::types::Value;
 use crate::{
-    Aggregate, Applied, Combination, Effect, HashChange, ImageOptions, List, ListChange, ListEnd, Mode, Operation,
-    Score, SetChange, SortedSetChange, StringChange,
+    Aggregate, Applied, Combination, Effect, HashChange, ImageOptions, List, ListChange, ListEnd, MetadataChange, Mode,
+    Operation, Score, SetChange, SortedSetChange, StringChange,
 };
 
 /// Change with owned data.
@@ -355,11 +355,11 @@ fn write(image: &mut Image, change: &Change, salt: usize) -> Applied {
             other: database(*other),
         }),
         Change::Clear => image.write(Effect::Clear),
-        Change::SetLibrary(name, length) => image.write(Effect::SetLibrary {
+        Change::SetLibrary(name, length) => image.write_metadata(MetadataChange::SetLibrary {
             name: &[*name],
             code: &value(*length, salt),
         }),
-        Change::RemoveLibrary(name) => image.write(Effect::RemoveLibrary { name: &[*name] }),
+        Change::RemoveLibrary(name) => image.write_metadata(MetadataChange::RemoveLibrary { name: &[*name] }),
     }
     .unwrap()
 }
@@ -429,7 +429,7 @@ fn digest(bytes: &[u8]) -> u64 {
 struct Seen {
     content: Vec<String>,
     volatile: usize,
-    libraries: Libraries,
+    metadata: (u64, usize),
     effects: u64,
     effects_database: DatabaseNumber,
     written: String,
@@ -439,10 +439,10 @@ fn seen(image: &Image) -> Seen {
     Seen {
         content: content(&image.keyspace),
         volatile: image.keyspace.volatile(),
-        libraries: image.libraries.clone(),
+        metadata: (image.metadata.digest(), image.metadata.memory_bytes()),
         effects: digest(&image.effects),
         effects_database: image.effects_database,
-        written: format!("{:?}", image.written),
+        written: format!("{:?}", image.written()),
     }
 }
 

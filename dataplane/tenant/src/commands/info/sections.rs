@@ -236,18 +236,14 @@ fn memory(call: &mut SessionCall<'_, '_>, text: &mut String) {
     size(text, "used_memory_lua", scripts.memory_bytes());
     line(text, "used_memory_vm_eval", scripts.memory_bytes());
     size(text, "used_memory_vm_total", scripts.memory_bytes());
-    let image = call.turn.image();
-    let (of_scripts, of_functions) = (image.scripts().memory_bytes(), image.libraries().memory_bytes());
+    let metadata = call.turn.image().metadata();
+    let (of_scripts, of_functions) = (metadata.scripts.memory_bytes(), metadata.libraries.memory_bytes());
     line(text, "used_memory_scripts_eval", of_scripts);
     line(text, "used_memory_functions", of_functions);
     size(text, "used_memory_scripts", of_scripts + of_functions);
-    line(
-        text,
-        "number_of_cached_scripts",
-        scripts.len(call.turn.image().scripts()),
-    );
+    line(text, "number_of_cached_scripts", scripts.len(&metadata.scripts));
     line(text, "number_of_functions", scripts.function_count());
-    line(text, "number_of_libraries", call.turn.image().libraries().len());
+    line(text, "number_of_libraries", metadata.libraries.len());
     size(text, "maxmemory", limit(spec.memory_bytes));
     line(text, "mem_clients_normal", call.replica.frontend.clients.memory_bytes());
     line(text, "maxmemory_policy", call.replica.eviction_policy());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tenure_engine::{Effect, Image, rdb};
+use tenure_engine::{Image, MetadataChange, rdb};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 
 use crate::replica::EXPORT_TIMEOUT;
@@ -110,14 +110,14 @@ async fn a_client_can_ask_for_the_libraries_alone() {
         .replica
         .begin_turn()
         .image()
-        .write(Effect::SetLibrary { name, code })
+        .write_metadata(MetadataChange::SetLibrary { name, code })
         .unwrap();
     peer.ask("HSETEX h EX 100 FIELDS 1 f v", ":1\r\n").await;
     peer.ask(&format!("{OPTIONS} rdb-filter-only functions"), "+OK\r\n")
         .await;
     peer.request("SYNC").await;
     let image = receive(&served, &mut peer).await.unwrap();
-    assert_eq!((image.libraries().len(), image.keyspace().len()), (1, 0));
+    assert_eq!((image.metadata().libraries.len(), image.keyspace().len()), (1, 0));
 }
 
 #[tokio::test(flavor = "local")]

@@ -124,7 +124,16 @@ fn seeds() -> Vec<Vec<u8>> {
         };
         let mut image = image();
         rdb::read(file.as_slice(), &mut image, add).unwrap();
-        seeds.insert(image.libraries().dump().split_last_chunk::<8>().unwrap().0.to_vec());
+        seeds.insert(
+            image
+                .metadata()
+                .libraries
+                .dump()
+                .split_last_chunk::<8>()
+                .unwrap()
+                .0
+                .to_vec(),
+        );
     }
     seeds.into_iter().collect()
 }

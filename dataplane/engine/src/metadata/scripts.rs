@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::collections::memory::class_bytes;
 
 /// Size that a script has besides its name and its code, in bytes: its entries in two maps, whose nodes are at least half full. Part of the
-/// meaning of [`Effect::StoreScript`](crate::Effect::StoreScript), so it never changes.
+/// meaning of [`StoreScript`](crate::MetadataChange::StoreScript), so it never changes.
 const ENTRY_BYTES: usize = 192;
 
 /// Scripts of one shard.
@@ -42,9 +42,6 @@ impl StoredScripts {
     /// Maximum size of all scripts, in bytes.
     pub const BYTES_MAX: usize = 16 << 20;
 
-    /// Start of the name of a script's fact in an RDB file. Other servers skip facts that they don't know.
-    pub(crate) const FACT: &[u8] = b"tenure-script-";
-
     /// Returns the code of a script.
     pub fn get(&self, name: &[u8]) -> Option<&[u8]> {
         Some(&self.by_number.get(self.numbers.get(name)?)?.code)
@@ -76,12 +73,12 @@ impl StoredScripts {
     }
 
     /// Digest of all names and codes.
-    pub(crate) fn digest(&self) -> u64 {
+    pub(super) fn digest(&self) -> u64 {
         self.digest
     }
 
     /// Adds a script as the newest, and removes the oldest others while all have more than `bytes_max`.
-    pub(crate) fn store(&mut self, name: &[u8], code: &[u8], bytes_max: usize) -> ScriptsChange {
+    pub(super) fn store(&mut self, name: &[u8], code: &[u8], bytes_max: usize) -> ScriptsChange {
         let same = self.numbers.get(name).copied();
         let mut removed = Vec::from_iter(same.and_then(|number| self.remove(number)));
         let added = self.by_number.last_key_value().map_or(0, |(last, _)| last + 1);
@@ -97,7 +94,7 @@ impl StoredScripts {
     }
 
     /// Removes all scripts.
-    pub(crate) fn clear(&mut self) -> ScriptsChange {
+    pub(super) fn clear(&mut self) -> ScriptsChange {
         let all = std::mem::take(self);
         self.clears = all.clears + 1;
         let removed = all.by_number.into_iter().collect();
@@ -105,7 +102,7 @@ impl StoredScripts {
     }
 
     /// Takes back the last change.
-    pub(crate) fn undo(&mut self, change: ScriptsChange) {
+    pub(super) fn undo(&mut self, change: ScriptsChange) {
         change.added.and_then(|number| self.remove(number));
         for (number, script) in change.removed {
             self.insert(number, script);
@@ -146,12 +143,12 @@ impl StoredScript {
 
 impl ScriptsChange {
     /// Number of scripts that were removed.
-    pub(crate) fn removed(&self) -> usize {
+    pub(super) fn removed(&self) -> usize {
         self.removed.len()
     }
 
     /// Memory of the scripts that were removed, in bytes.
-    pub(crate) fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.removed.iter().map(|(_, script)| script.memory_bytes()).sum()
     }
 }

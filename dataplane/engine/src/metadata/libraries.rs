@@ -167,7 +167,7 @@ impl Libraries {
     }
 
     /// Replaces the code of a library, or removes the library. Returns the old code.
-    pub(crate) fn set(&mut self, name: &[u8], code: Option<Box<[u8]>>) -> Option<Box<[u8]>> {
+    pub(super) fn set(&mut self, name: &[u8], code: Option<Box<[u8]>>) -> Option<Box<[u8]>> {
         if let Some(code) = &code {
             self.code_bytes += code.len();
             self.memory_bytes += memory_of(name, code);
