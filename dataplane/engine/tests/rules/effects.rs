@@ -6,9 +6,9 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use tenure_engine::slices::Slicing;
 use tenure_engine::{
-    Aggregate, BitOperation, Combination, DatabaseNumber, Effect, EffectError, Effects, Hash, HashChange, Image,
-    ListChange, ListEnd, MetadataChange, Mode, Operation, References, Register, Score, SetChange, SortedSetChange,
-    StreamChange, StreamEntryId, StringChange,
+    Aggregate, BitOperation, Combination, DatabaseNumber, Effect, EffectError, Effects, EventClasses, Hash, HashChange,
+    Image, ListChange, ListEnd, MetadataChange, Mode, Operation, References, Register, Score, SetChange,
+    SortedSetChange, StreamChange, StreamEntryId, StringChange,
 };
 use tenure_types::{Epoch, WallTime};
 
@@ -42,6 +42,7 @@ fn primary() -> Image {
 fn stored_bytes_of_every_effect_stay() {
     let (key, to) = (b"k".as_slice(), b"to".as_slice());
     let (f, v) = (b"f".as_slice(), b"v".as_slice());
+    let classes = EventClasses::default();
     let cases = [
         (Effect::set(key, v), "40016b017600"),
         (
@@ -326,6 +327,7 @@ fn stored_bytes_of_every_effect_stay() {
             "5a02746f017603",
         ),
         (Effect::Metadata(MetadataChange::ClearScripts), "5b"),
+        (Effect::Metadata(MetadataChange::Notify { classes }), "5600"),
         (Effect::Metadata(MetadataChange::Seal { plan: 300 }), "5cac02"),
     ];
     for (effect, bytes) in cases {

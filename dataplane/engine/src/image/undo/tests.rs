@@ -1,5 +1,4 @@
 //! Random changes of random data, rolled back or kept.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -9,363 +8,176 @@ use super::*;
 use crate::types::Value;
 use crate::{
     Aggregate, Applied, Combination, Effect, HashChange, ImageOptions, List, ListChange, ListEnd, MetadataChange, Mode,
-    Operation, Score, SetChange, SortedSetChange, StringChange,
+    Operation, Random, Score, SetChange, SortedSetChange, StringChange,
 };
 
-/// Change with owned data.
-#[derive(Debug, Clone)]
-enum Change {
-    Set(u8, usize, Option<u64>),
-    Append(u8, usize),
-    SetRange(u8, u64, usize),
-    Remove(u8),
-    ExpireAt(u8, u64),
-    Persist(u8),
-    Rename(u8, u8),
-    Copy(u8, u8),
-    HashSet(u8, u8, u8, usize),
-    HashRemove(u8, u8, u8),
-    HashExpire(u8, u8, u8, Option<u64>),
-    MembersAdd(u8, u8, u8, i8),
-    MembersRemove(u8, u8, u8),
-    RanksRemove(u8, u8, u8),
-    RanksStore(u8, u8, u8),
-    Combine(u8, [u8; 2]),
-    ListPush(u8, ListEnd, u8, usize),
-    ListPop(u8, ListEnd, u8),
-    ListMove(u8, u8, [ListEnd; 2]),
-    ListInsert(u8, u8, usize),
-    ListSet(u8, u8, usize),
-    ListRemove(u8, ListEnd, u8, usize),
-    SetJoin(u8, u8, u8),
-    SetLeave(u8, u8, u8),
-    SetDraw(u8, u8),
-    SetMove(u8, u8, u8),
-    SetCombine(u8, [u8; 2]),
-    Select(u8),
-    Move(u8, u8),
-    CopyTo(u8, u8, u8),
-    /// Adds keys until FLUSHDB doesn't remove them one by one.
-    Fill,
-    ClearDatabase,
-    Swap(u8, u8),
-    Clear,
-    SetLibrary(u8, usize),
-    RemoveLibrary(u8),
-}
+const KEYS: usize = 8;
 
-const KEYS: u8 = 8;
-
-fn key(number: u8) -> Vec<u8> {
-    // Some keys are so long that a value that is inline under a short key is not inline under them.
+/// Returns the name of a key. Some are so long that a value that is inline under a short key is not inline under them.
+fn key(number: usize) -> Vec<u8> {
     let length = if number.is_multiple_of(3) { 900 } else { 3 };
-    let mut key = vec![b'k'; length];
-    key.push(number);
-    key
+    format!("{}{number}", "k".repeat(length)).into_bytes()
 }
 
-fn value(length: usize, salt: usize) -> Vec<u8> {
-    let salt = u8::try_from(salt % 251).unwrap();
-    vec![salt; length]
+fn database(number: usize) -> DatabaseNumber {
+    DatabaseNumber::new(number as u64).unwrap()
 }
 
-fn change() -> impl Strategy<Value = Change> {
-    let key = || 0..KEYS;
-    // Different keys: the commands refuse to copy a key onto itself.
-    let two_keys = || (0..KEYS, 1..KEYS).prop_map(|(from, further)| (from, (from + further) % KEYS));
-    let length = || prop_oneof![4 => 0..20_usize, 1 => 900..1100_usize];
-    let at = || 1_000..3_000_u64;
-    prop_oneof![
-        4 => (key(), length(), proptest::option::of(at())).prop_map(|(key, length, at)| Change::Set(key, length, at)),
-        3 => (key(), length()).prop_map(|(key, length)| Change::Append(key, length)),
-        3 => (key(), 0..1200_u64, length()).prop_map(|(key, offset, length)| Change::SetRange(key, offset, length)),
-        2 => key().prop_map(Change::Remove),
-        2 => (key(), at()).prop_map(|(key, at)| Change::ExpireAt(key, at)),
-        1 => key().prop_map(Change::Persist),
-        3 => two_keys().prop_map(|(from, to)| Change::Rename(from, to)),
-        2 => two_keys().prop_map(|(from, to)| Change::Copy(from, to)),
-        6 => (key(), any::<u8>(), prop_oneof![Just(1_u8), Just(3), Just(200)], length())
-            .prop_map(|(key, first, count, length)| Change::HashSet(key, first, count, length)),
-        4 => (key(), any::<u8>(), prop_oneof![Just(1_u8), Just(3), Just(255)])
-            .prop_map(|(key, first, count)| Change::HashRemove(key, first, count)),
-        4 => (key(), any::<u8>(), prop_oneof![Just(3_u8), Just(255)], proptest::option::of(at()))
-            .prop_map(|(key, first, count, at)| Change::HashExpire(key, first, count, at)),
-        6 => (key(), any::<u8>(), prop_oneof![Just(1_u8), Just(3), Just(200)], any::<i8>())
-            .prop_map(|(key, first, count, score)| Change::MembersAdd(key, first, count, score)),
-        3 => (key(), any::<u8>(), prop_oneof![Just(1_u8), Just(3), Just(255)])
-            .prop_map(|(key, first, count)| Change::MembersRemove(key, first, count)),
-        3 => (key(), 0..10_u8, prop_oneof![Just(1_u8), Just(20), Just(255)])
-            .prop_map(|(key, start, end)| Change::RanksRemove(key, start, end)),
-        2 => (key(), key(), any::<u8>()).prop_map(|(from, to, end)| Change::RanksStore(from, to, end)),
-        2 => (key(), [key(), key()]).prop_map(|(to, sources)| Change::Combine(to, sources)),
-        12 => list_change(),
-        6 => (key(), any::<u8>(), prop_oneof![Just(1_u8), Just(3), Just(200)])
-            .prop_map(|(key, first, count)| Change::SetJoin(key, first, count)),
-        3 => (key(), any::<u8>(), prop_oneof![Just(1_u8), Just(3), Just(255)])
-            .prop_map(|(key, first, count)| Change::SetLeave(key, first, count)),
-        3 => (key(), prop_oneof![Just(1_u8), Just(20), Just(255)]).prop_map(|(key, count)| Change::SetDraw(key, count)),
-        3 => (two_keys(), any::<u8>()).prop_map(|((from, to), member)| Change::SetMove(from, to, member)),
-        2 => (key(), [key(), key()]).prop_map(|(to, sources)| Change::SetCombine(to, sources)),
-        6 => database_change(),
-        1 => Just(Change::Clear),
-        2 => (0..3_u8, length()).prop_map(|(name, length)| Change::SetLibrary(name, length)),
-        1 => (0..3_u8).prop_map(Change::RemoveLibrary),
-    ]
+/// Source of the choices of one change.
+struct Dice(Random);
+
+impl Dice {
+    fn below(&mut self, end: usize) -> usize {
+        self.0.below(end)
+    }
+
+    fn one_of<T: Copy>(&mut self, all: &[T]) -> T {
+        all[self.below(all.len())]
+    }
+
+    /// Returns a value that is mostly small, and sometimes about as long as the largest small one.
+    fn value(&mut self) -> Vec<u8> {
+        let length = match self.below(5) {
+            0 => 900 + self.below(200),
+            _ => self.below(20),
+        };
+        vec![self.one_of(b"abcdefghijklmnop"); length]
+    }
+
+    /// Returns names of fields or members that follow each other: one, a few, or enough for a large value.
+    fn names(&mut self) -> Vec<[u8; 2]> {
+        let (first, count) = (self.below(256), self.one_of(&[1, 3, 200, 255]));
+        Vec::from_iter((first..first + count).map(|number| [b'f', number.to_le_bytes()[0]]))
+    }
 }
 
-/// Changes of databases. Most keys are in the first one.
-fn database_change() -> impl Strategy<Value = Change> {
-    let (key, database) = (|| 0..KEYS, || 0..3_u8);
-    let two_databases = || (database(), 1..3_u8).prop_map(|(one, further)| (one, (one + further) % 3));
-    prop_oneof![
-        2 => Just(Change::Select(0)),
-        3 => database().prop_map(Change::Select),
-        3 => (key(), 3..5_u8).prop_map(|(key, database)| Change::Move(key, database)),
-        3 => (key(), key(), database()).prop_map(|(from, to, database)| Change::CopyTo(from, to, database + 1)),
-        1 => Just(Change::Fill),
-        2 => Just(Change::ClearDatabase),
-        3 => two_databases().prop_map(|(one, other)| Change::Swap(one, other)),
-    ]
+/// Makes the change that a seed stands for.
+fn write(image: &mut Image, seed: u64) -> Applied {
+    let mut dice = Dice(Random::new(seed));
+    // The commands refuse to copy a key onto itself.
+    let (first, further) = (dice.below(KEYS), 1 + dice.below(KEYS - 1));
+    let (key, other, any) = (&key(first), &key((first + further) % KEYS), &key(dice.below(KEYS)));
+    let (from, to, value, names) = (key, other, &dice.value(), dice.names());
+    let names = Vec::from_iter(names.iter().map(|name| &name[..]));
+    let at = WallTime::from_unix_millis(1_000 + dice.below(2_000) as u64);
+    let (expires_at, count) = (dice.one_of(&[None, Some(at)]), dice.one_of(&[1, 20, 255]));
+    let (name, code) = (&[dice.one_of(b"abc")], value);
+    let (offset, score) = (dice.below(1_200) as u64, Score::new(dice.below(256) as f64).unwrap());
+    let (operation, aggregate) = (Operation::Union, Aggregate::Sum);
+    let effect = match dice.below(90) {
+        0..4 => Effect::Set { key, value, expires_at },
+        4..7 => Effect::change(key, StringChange::Append { suffix: value }),
+        7..10 => Effect::change(key, StringChange::SetRange { offset, bytes: value }),
+        10..12 => Effect::Remove { key },
+        12..14 => Effect::ExpireAt { key, at },
+        14 => Effect::Persist { key },
+        15..18 => Effect::Rename { from, to },
+        18..20 => Effect::Copy { from, to },
+        20..26 => {
+            let pairs = names.iter().map(|field| (*field, &value[..])).collect();
+            Effect::change(key, HashChange::Set { pairs })
+        }
+        26..30 => Effect::change(key, HashChange::Remove { fields: names }),
+        30..34 => {
+            let (fields, at) = (names, expires_at);
+            Effect::change(key, HashChange::SetExpiry { fields, at })
+        }
+        34..40 => {
+            let elements = names.iter().map(|member| (score, *member)).collect();
+            Effect::change(key, SortedSetChange::Add { elements })
+        }
+        40..43 => Effect::change(key, SortedSetChange::Remove { members: names }),
+        43..46 => {
+            let ranks = offset % 10..count;
+            Effect::change(key, SortedSetChange::RemoveRange { ranks })
+        }
+        46..48 => {
+            let (to, ranks) = (any, 0..offset % 256);
+            Effect::StoreSortedSetRange { from, to, ranks }
+        }
+        48..50 => Effect::StoreSortedSets {
+            to: any,
+            combination: Combination { operation, aggregate },
+            sources: vec![(score, key), (score, other)],
+        },
+        50..56 => Effect::change(key, SetChange::Add { members: names }),
+        56..59 => Effect::change(key, SetChange::Remove { members: names }),
+        59..62 => Effect::change(key, SetChange::RemoveRandom { count, seed }),
+        62..65 => {
+            let member = names[0];
+            Effect::MoveMember { from, to, member }
+        }
+        65..67 => {
+            let (to, sources) = (any, vec![&key[..], other]);
+            Effect::StoreSets { to, operation, sources }
+        }
+        67 => Effect::Clear,
+        68..70 => Effect::Metadata(MetadataChange::SetLibrary { name, code }),
+        70 => Effect::Metadata(MetadataChange::RemoveLibrary { name }),
+        71 => {
+            let bytes_max = 1_500;
+            Effect::Metadata(MetadataChange::StoreScript { name, code, bytes_max })
+        }
+        72..78 => return write_database(image, &mut dice),
+        _ => return write_list(image, &mut dice),
+    };
+    image.write(effect).unwrap()
 }
 
-/// Changes of lists. They affect few keys, so that lists become large, and small again.
-fn list_change() -> impl Strategy<Value = Change> {
-    let key = || 0..3_u8;
-    let end = || prop_oneof![Just(ListEnd::Left), Just(ListEnd::Right)];
-    let length = || prop_oneof![Just(0_usize), Just(5), Just(900), Just(9_000)];
-    let count = || prop_oneof![Just(1_u8), Just(3), Just(20)];
-    prop_oneof![
-        4 => (key(), end(), count(), length())
-            .prop_map(|(key, end, count, length)| Change::ListPush(key, end, count, length)),
-        3 => (key(), end(), count()).prop_map(|(key, end, count)| Change::ListPop(key, end, count)),
-        2 => (key(), key(), [end(), end()]).prop_map(|(from, to, ends)| Change::ListMove(from, to, ends)),
-        1 => (key(), 0..20_u8, length()).prop_map(|(key, place, length)| Change::ListInsert(key, place, length)),
-        1 => (key(), 0..20_u8, length()).prop_map(|(key, place, length)| Change::ListSet(key, place, length)),
-        1 => (key(), end(), 0..3_u8, length())
-            .prop_map(|(key, from, count, length)| Change::ListRemove(key, from, count, length)),
-    ]
-}
-
-fn fields(first: u8, count: u8) -> Vec<Vec<u8>> {
-    (0..count).map(|more| vec![b'f', first.wrapping_add(more)]).collect()
-}
-
-fn write(image: &mut Image, change: &Change, salt: usize) -> Applied {
-    let at = WallTime::from_unix_millis;
-    match change {
-        Change::Set(number, length, expires_at) => image.write(Effect::Set {
-            key: &key(*number),
-            value: &value(*length, salt),
-            expires_at: expires_at.map(at),
-        }),
-        Change::Append(number, length) => image.write(Effect::change(
-            &key(*number),
-            StringChange::Append {
-                suffix: &value(*length, salt),
-            },
-        )),
-        Change::SetRange(number, offset, length) => image.write(Effect::change(
-            &key(*number),
-            StringChange::SetRange {
-                offset: *offset,
-                bytes: &value(*length, salt),
-            },
-        )),
-        Change::Remove(number) => image.write(Effect::Remove { key: &key(*number) }),
-        Change::ExpireAt(number, millis) => image.write(Effect::ExpireAt {
-            key: &key(*number),
-            at: at(*millis),
-        }),
-        Change::Persist(number) => image.write(Effect::Persist { key: &key(*number) }),
-        Change::Rename(from, to) => image.write(Effect::Rename {
-            from: &key(*from),
-            to: &key(*to),
-        }),
-        Change::Copy(from, to) => image.write(Effect::Copy {
-            from: &key(*from),
-            to: &key(*to),
-        }),
-        Change::HashSet(number, first, count, length) => {
-            let (fields, value) = (fields(*first, *count), value(*length, salt));
-            let pairs = fields.iter().map(|field| (&field[..], &value[..])).collect();
-            image.write(Effect::change(&key(*number), HashChange::Set { pairs }))
+/// Makes a change of databases. Most keys are in the first one.
+fn write_database(image: &mut Image, dice: &mut Dice) -> Applied {
+    let (from, to, number) = (&key(dice.below(KEYS)), &key(dice.below(KEYS)), dice.below(3));
+    let (one, other) = (database(number), database((number + 1 + dice.below(2)) % 3));
+    let effect = match dice.below(17) {
+        0..5 => {
+            image.select(dice.one_of(&[DatabaseNumber::FIRST, one]));
+            Effect::Tick
         }
-        Change::HashRemove(number, first, count) => {
-            let fields = fields(*first, *count);
-            image.write(Effect::change(
-                &key(*number),
-                HashChange::Remove {
-                    fields: fields.iter().map(Vec::as_slice).collect(),
-                },
-            ))
+        5..8 => Effect::Move {
+            key: from,
+            database: database(3 + dice.below(2)),
+        },
+        8..11 => {
+            let database = database((usize::from(image.selected().get()) + 1 + dice.below(3)) % 4);
+            Effect::CopyTo { from, to, database }
         }
-        Change::HashExpire(number, first, count, at) => {
-            let (names, at) = (fields(*first, *count), at.map(WallTime::from_unix_millis));
-            let fields = names.iter().map(Vec::as_slice).collect();
-            image.write(Effect::change(&key(*number), HashChange::SetExpiry { fields, at }))
-        }
-        Change::MembersAdd(number, first, count, score) => {
-            let members = fields(*first, *count);
-            let score = Score::new(f64::from(*score)).unwrap();
-            image.write(Effect::change(
-                &key(*number),
-                SortedSetChange::Add {
-                    elements: members.iter().map(|member| (score, member.as_slice())).collect(),
-                },
-            ))
-        }
-        Change::MembersRemove(number, first, count) => {
-            let members = fields(*first, *count);
-            image.write(Effect::change(
-                &key(*number),
-                SortedSetChange::Remove {
-                    members: members.iter().map(Vec::as_slice).collect(),
-                },
-            ))
-        }
-        Change::RanksRemove(number, start, end) => image.write(Effect::change(
-            &key(*number),
-            SortedSetChange::RemoveRange {
-                ranks: u64::from(*start)..u64::from(*end),
-            },
-        )),
-        Change::RanksStore(from, to, end) => image.write(Effect::StoreSortedSetRange {
-            from: &key(*from),
-            to: &key(*to),
-            ranks: 0..u64::from(*end),
-        }),
-        Change::Combine(to, sources) => {
-            let (sources, weight) = (sources.map(key), Score::new(2.0).unwrap());
-            image.write(Effect::StoreSortedSets {
-                to: &key(*to),
-                combination: Combination {
-                    operation: Operation::Union,
-                    aggregate: Aggregate::Sum,
-                },
-                sources: sources.iter().map(|source| (weight, source.as_slice())).collect(),
-            })
-        }
-        Change::ListPush(number, end, count, length) => {
-            let element = value(*length, *length);
-            image.write(Effect::change(
-                &key(*number),
-                ListChange::Push {
-                    end: *end,
-                    elements: vec![element.as_slice(); usize::from(*count)],
-                },
-            ))
-        }
-        Change::ListPop(number, end, count) => image.write(Effect::change(
-            &key(*number),
-            ListChange::Pop {
-                end: *end,
-                count: u64::from(*count),
-            },
-        )),
-        Change::ListMove(from, to, [taken, put]) => image.write(Effect::MoveElement {
-            from: &key(*from),
-            to: &key(*to),
-            taken: *taken,
-            put: *put,
-        }),
-        Change::ListInsert(number, place, length) => image.write(Effect::change(
-            &key(*number),
-            ListChange::Insert {
-                index: u64::from(*place),
-                element: &value(*length, salt),
-            },
-        )),
-        Change::ListSet(number, place, length) => image.write(Effect::change(
-            &key(*number),
-            ListChange::Set {
-                index: u64::from(*place),
-                element: &value(*length, salt),
-            },
-        )),
-        // Removes elements that were pushed with this length.
-        Change::ListRemove(number, from, count, length) => image.write(Effect::change(
-            &key(*number),
-            ListChange::RemoveEqual {
-                from: *from,
-                count: u64::from(*count),
-                element: &value(*length, *length),
-            },
-        )),
-        Change::SetJoin(number, first, count) => {
-            let members = fields(*first, *count);
-            image.write(Effect::change(
-                &key(*number),
-                SetChange::Add {
-                    members: members.iter().map(Vec::as_slice).collect(),
-                },
-            ))
-        }
-        Change::SetLeave(number, first, count) => {
-            let members = fields(*first, *count);
-            image.write(Effect::change(
-                &key(*number),
-                SetChange::Remove {
-                    members: members.iter().map(Vec::as_slice).collect(),
-                },
-            ))
-        }
-        Change::SetDraw(number, count) => image.write(Effect::change(
-            &key(*number),
-            SetChange::RemoveRandom {
-                count: u64::from(*count),
-                seed: salt as u64,
-            },
-        )),
-        Change::SetMove(from, to, member) => image.write(Effect::MoveMember {
-            from: &key(*from),
-            to: &key(*to),
-            member: &fields(*member, 1).concat(),
-        }),
-        Change::SetCombine(to, sources) => {
-            let sources = sources.map(key);
-            image.write(Effect::StoreSets {
-                to: &key(*to),
-                operation: Operation::Union,
-                sources: sources.iter().map(Vec::as_slice).collect(),
-            })
-        }
-        Change::Select(number) => {
-            image.select(database(*number));
-            Ok(Applied::default())
-        }
-        Change::Move(number, to) => image.write(Effect::Move {
-            key: &key(*number),
-            database: database(*to),
-        }),
-        Change::CopyTo(from, to, other) if database(*other) != image.selected() => image.write(Effect::CopyTo {
-            from: &key(*from),
-            to: &key(*to),
-            database: database(*other),
-        }),
-        Change::CopyTo(..) => Ok(Applied::default()),
-        Change::Fill => {
+        11 => {
+            // So many keys that FLUSHDB doesn't remove them one by one.
             for number in 0..1_000_u32 {
                 image.write(Effect::set(&number.to_le_bytes(), &[b'v'; 200])).unwrap();
             }
-            Ok(Applied::default())
+            Effect::Tick
         }
-        Change::ClearDatabase => image.write(Effect::ClearDatabase),
-        Change::Swap(one, other) => image.write(Effect::SwapDatabases {
-            one: database(*one),
-            other: database(*other),
-        }),
-        Change::Clear => image.write(Effect::Clear),
-        Change::SetLibrary(name, length) => image.write_metadata(MetadataChange::SetLibrary {
-            name: &[*name],
-            code: &value(*length, salt),
-        }),
-        Change::RemoveLibrary(name) => image.write_metadata(MetadataChange::RemoveLibrary { name: &[*name] }),
-    }
-    .unwrap()
+        12..14 => Effect::ClearDatabase,
+        _ => Effect::SwapDatabases { one, other },
+    };
+    image.write(effect).unwrap()
 }
 
-fn database(number: u8) -> DatabaseNumber {
-    DatabaseNumber::new(number.into()).unwrap()
+/// Makes a change of a list. It affects few keys, so that lists become large, and small again.
+fn write_list(image: &mut Image, dice: &mut Dice) -> Applied {
+    let (key, to) = (&key(dice.below(3)), &key(dice.below(3)));
+    let [end, put] = [(); 2].map(|()| dice.one_of(&[ListEnd::Left, ListEnd::Right]));
+    let element = &vec![dice.one_of(b"aab"); dice.one_of(&[0, 5, 900, 9_000])][..];
+    let (index, count) = (dice.below(20) as u64, dice.one_of(&[1, 3, 20]));
+    let change = match dice.below(12) {
+        0..4 => {
+            let elements = (0..count).map(|_| element).collect();
+            ListChange::Push { end, elements }
+        }
+        4..7 => ListChange::Pop { end, count },
+        7 => ListChange::Insert { index, element },
+        8 => ListChange::Set { index, element },
+        9 => {
+            let (from, count) = (end, index % 3);
+            ListChange::RemoveEqual { from, count, element }
+        }
+        _ => {
+            let (from, taken) = (key, end);
+            return image.write(Effect::MoveElement { from, to, taken, put }).unwrap();
+        }
+    };
+    image.write(Effect::change(key, change)).unwrap()
 }
 
 fn image() -> Image {
@@ -376,6 +188,14 @@ fn image() -> Image {
         request_bytes_max: 8 << 20,
     });
     image.begin_turn(WallTime::from_unix_millis(500), Mode::Primary);
+    image
+}
+
+/// Returns an image whose key `list` has these elements.
+fn with_list(elements: Vec<&[u8]>) -> Image {
+    let (mut image, end) = (image(), ListEnd::Right);
+    let push = ListChange::Push { end, elements };
+    image.write(Effect::change(b"list", push)).unwrap();
     image
 }
 
@@ -446,48 +266,45 @@ fn seen(image: &Image) -> Seen {
     }
 }
 
-fn write_all(image: &mut Image, changes: &[Change], salt: usize) -> Vec<Applied> {
-    let numbered = changes.iter().enumerate();
-    numbered
-        .map(|(number, change)| write(image, change, number + salt))
-        .collect()
+fn write_all(image: &mut Image, seeds: &[u64]) -> Vec<Applied> {
+    seeds.iter().map(|seed| write(image, *seed)).collect()
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn what_is_taken_back_leaves_no_trace(before in vec(change(), 0..40), within in vec(change(), 0..40), after in vec(change(), 0..10)) {
+    fn what_is_taken_back_leaves_no_trace(before in vec(any::<u64>(), 0..40), within in vec(any::<u64>(), 0..40), after in vec(any::<u64>(), 0..10)) {
         let mut image = image();
-        write_all(&mut image, &before, 0);
+        write_all(&mut image, &before);
         let (expected, selected) = (seen(&image), image.selected());
         image.begin_undoable(usize::MAX);
-        write_all(&mut image, &within, 100);
+        write_all(&mut image, &within);
         image.roll_back();
         image.select(selected);
         prop_assert_eq!(seen(&image), expected);
         // From here on the image behaves like one that was never changed.
         let mut twin = self::image();
-        write_all(&mut twin, &before, 0);
-        prop_assert_eq!(write_all(&mut image, &after, 200), write_all(&mut twin, &after, 200));
+        write_all(&mut twin, &before);
+        prop_assert_eq!(write_all(&mut image, &after), write_all(&mut twin, &after));
         prop_assert_eq!(seen(&image), seen(&twin));
         prop_assert_eq!(image.next_expiry().is_some(), twin.next_expiry().is_some());
     }
 
     #[test]
     fn inner_changes_are_taken_back_alone_or_with_the_outer_ones(
-        before in vec(change(), 0..30),
-        steps in vec((vec(change(), 0..4), vec(change(), 0..4), any::<bool>()), 1..12),
+        before in vec(any::<u64>(), 0..30),
+        steps in vec((vec(any::<u64>(), 0..4), vec(any::<u64>(), 0..4), any::<bool>()), 1..12),
     ) {
         let mut image = image();
-        write_all(&mut image, &before, 0);
+        write_all(&mut image, &before);
         let (expected, selected) = (seen(&image), image.selected());
         image.begin_undoable(usize::MAX);
         for (outer, inner, is_kept) in &steps {
-            write_all(&mut image, outer, 100);
+            write_all(&mut image, outer);
             let (expected, selected) = (seen(&image), image.selected());
             image.begin_undoable(usize::MAX);
-            write_all(&mut image, inner, 200);
+            write_all(&mut image, inner);
             if *is_kept {
                 image.settle();
             } else {
@@ -502,12 +319,12 @@ proptest! {
     }
 
     #[test]
-    fn what_is_kept_is_as_if_it_could_not_be_taken_back(before in vec(change(), 0..40), within in vec(change(), 0..40)) {
+    fn what_is_kept_is_as_if_it_could_not_be_taken_back(before in vec(any::<u64>(), 0..40), within in vec(any::<u64>(), 0..40)) {
         let (mut image, mut twin) = (image(), image());
-        write_all(&mut image, &before, 0);
-        write_all(&mut twin, &before, 0);
+        write_all(&mut image, &before);
+        write_all(&mut twin, &before);
         image.begin_undoable(usize::MAX);
-        prop_assert_eq!(write_all(&mut image, &within, 100), write_all(&mut twin, &within, 100));
+        prop_assert_eq!(write_all(&mut image, &within), write_all(&mut twin, &within));
         image.settle();
         prop_assert_eq!(seen(&image).effects, seen(&twin).effects);
         let values = |image: &Image| content(&image.keyspace).iter().map(|line| without_capacity(line)).collect::<Vec<_>>();
@@ -543,26 +360,20 @@ fn a_large_value_is_moved_into_the_notes_and_never_copied() {
     let pairs = pairs.iter().map(|field| (&field[..], &field[..])).collect();
     image.write(Effect::set(b"string", &large)).unwrap();
     image.write(Effect::change(b"hash", HashChange::Set { pairs })).unwrap();
+    let at = WallTime::from_unix_millis(800);
+    image.write(Effect::ExpireAt { key: b"hash", at }).unwrap();
     let before = seen(&image);
     image.begin_undoable(usize::MAX);
+    let (to, at) = (b"other", WallTime::from_unix_millis(900));
     for key in [b"string".as_slice(), b"hash"] {
-        image
-            .write(Effect::ExpireAt {
-                key,
-                at: WallTime::from_unix_millis(900),
-            })
-            .unwrap();
-        image
-            .write(Effect::Rename {
-                from: key,
-                to: b"other",
-            })
-            .unwrap();
-        image
-            .write(Effect::change(b"string", StringChange::Append { suffix: b"abc" }))
-            .unwrap();
-        image.write(Effect::set(b"other", b"small")).unwrap();
-        image.write(Effect::Remove { key }).unwrap();
+        let effects = [
+            Effect::ExpireAt { key, at },
+            Effect::Rename { from: key, to },
+            Effect::change(b"string", StringChange::Append { suffix: b"abc" }),
+            Effect::set(to, b"small"),
+            Effect::Remove { key },
+        ];
+        image.write_all(effects.into_iter()).unwrap();
     }
     assert!(image.undo_bytes() < 4096, "{}", image.undo_bytes());
     image.roll_back();
@@ -571,38 +382,20 @@ fn a_large_value_is_moved_into_the_notes_and_never_copied() {
 
 #[test]
 fn what_goes_of_a_large_list_is_moved_into_the_notes_and_counted() {
-    let mut image = image();
-    let (element, key) = (vec![b'x'; 100_000], b"list".as_slice());
-    let end = ListEnd::Right;
-    image
-        .write(Effect::change(
-            key,
-            ListChange::Push {
-                end,
-                elements: vec![element.as_slice(); 400],
-            },
-        ))
-        .unwrap();
+    let (mut image, key, end) = (with_list(vec![&vec![b'x'; 100_000]; 400]), b"list", ListEnd::Right);
     let before = seen(&image);
     image.begin_undoable(usize::MAX);
-    image
-        .write(Effect::change(key, ListChange::Pop { end, count: 300 }))
-        .unwrap();
+    let pop = |count| Effect::change(key, ListChange::Pop { end, count });
+    image.write(pop(300)).unwrap();
     assert!(image.undo_bytes() > 30_000_000, "{}", image.undo_bytes());
-    image
-        .write(Effect::change(key, ListChange::Pop { end, count: 100 }))
-        .unwrap();
+    image.write(pop(100)).unwrap();
     image.roll_back();
     assert_eq!(seen(&image), before);
 }
 
 #[test]
 fn notes_may_take_as_much_memory_as_the_data_had_and_the_excess() {
-    let (mut image, key, element) = (image(), b"list".as_slice(), vec![b'x'; 100_000]);
-    let (end, elements) = (ListEnd::Right, vec![element.as_slice(); 40]);
-    image
-        .write(Effect::change(key, ListChange::Push { end, elements }))
-        .unwrap();
+    let (mut image, key, end) = (with_list(vec![&vec![b'x'; 100_000]; 40]), b"list", ListEnd::Right);
     let bytes_max = image.memory_bytes() + 1_000_000;
     let admit = |image: &Image, count| image.admit_undo(key, |_: &List| std::iter::repeat_n(100_000, count));
     image.begin_undoable(1_000_000);
@@ -617,12 +410,9 @@ fn notes_may_take_as_much_memory_as_the_data_had_and_the_excess() {
 /// Scripts of job queues remove single jobs from lists of millions.
 #[test]
 fn a_removal_of_equal_elements_copies_only_those_between_the_first_and_the_last() {
-    let (mut image, key) = (image(), b"list".as_slice());
     let numbers: Vec<_> = (0..50_000_u32).map(|number| (number / 3).to_be_bytes()).collect();
-    let (end, elements) = (ListEnd::Right, numbers.iter().map(|number| &number[..]).collect());
-    image
-        .write(Effect::change(key, ListChange::Push { end, elements }))
-        .unwrap();
+    let mut image = with_list(numbers.iter().map(|number| &number[..]).collect());
+    let (key, end) = (b"list", ListEnd::Right);
     let before = seen(&image);
     image.begin_undoable(0);
     for (index, from, count) in [
@@ -642,41 +432,29 @@ fn a_removal_of_equal_elements_copies_only_those_between_the_first_and_the_last(
 
 #[test]
 fn many_changes_of_one_small_value_are_noted_once() {
+    let set = |image: &mut Image, value: &[u8]| {
+        let pairs = vec![(b"f".as_slice(), value)];
+        image.write(Effect::change(b"hash", HashChange::Set { pairs })).unwrap();
+    };
     let mut image = image();
-    image
-        .write(Effect::change(
-            b"hash",
-            HashChange::Set {
-                pairs: vec![(b"f", b"v")],
-            },
-        ))
-        .unwrap();
+    set(&mut image, b"v");
     image.begin_undoable(usize::MAX);
-    for number in 0..10_000_u32 {
-        image
-            .write(Effect::change(
-                b"hash",
-                HashChange::Set {
-                    pairs: vec![(b"f", &number.to_be_bytes())],
-                },
-            ))
-            .unwrap();
-    }
+    (0..10_000_u32).for_each(|number| set(&mut image, &number.to_be_bytes()));
     assert!(image.undo_bytes() < 1024, "{}", image.undo_bytes());
 }
 
 #[test]
 fn notes_of_inner_changes_are_applied_to_the_state_that_they_have_left() {
-    let mut image = image();
-    write(&mut image, &Change::Set(1, 1 << 20, None), 0);
+    let (mut image, from, to) = (image(), b"from", b"to");
+    image.write(Effect::set(from, &vec![0; 1 << 20])).unwrap();
     let expected = seen(&image);
     image.begin_undoable(usize::MAX);
-    write(&mut image, &Change::Set(2, 1, None), 1);
+    image.write(Effect::set(to, b"small")).unwrap();
     image.begin_undoable(usize::MAX);
-    write(&mut image, &Change::Rename(1, 2), 2);
+    image.write(Effect::Rename { from, to }).unwrap();
     image.settle();
     // An outer note restores this key, but now it has the value of the other one.
-    write(&mut image, &Change::Remove(2), 3);
+    image.write(Effect::Remove { key: to }).unwrap();
     image.roll_back();
     assert_eq!(seen(&image), expected);
 }
