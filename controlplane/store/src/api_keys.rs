@@ -4,7 +4,7 @@ use tenure_control_model::{ApiKey, ApiKeyId, Expect, Role, TenantKey};
 use tenure_types::WallTime;
 
 use crate::column::word_columns;
-use crate::sql::{Row, SqlError, Transaction, Value, put as put_one, read, read_one, values};
+use crate::sql::{Row, SqlError, Transaction, Value, insert_or_update, put as put_one, read, read_one, values};
 use crate::{FORGET_ROWS_MAX, Page, StoreError};
 
 macro_rules! select {
@@ -173,14 +173,7 @@ pub(crate) async fn platform_owner_lives(sql: &mut dyn Transaction, now: WallTim
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, key: &ApiKey, expect: Expect) -> Result<(), StoreError> {
-    let mut values = columns(key);
-    let written = match expect {
-        Expect::Absent => sql.change(INSERT, values).await,
-        Expect::Revision(revision) => {
-            values.extend(values![revision]);
-            sql.change(UPDATE, values).await
-        }
-    };
+    let written = insert_or_update(sql, INSERT, UPDATE, columns(key), expect).await;
     put_one(written, || format!("API key {}", key.id))
 }
 

@@ -2,7 +2,7 @@
 
 use tenure_control_model::{Attachment, ClusterId, Expect, PLUGINS_OF_CLUSTER_MAX, Revision};
 
-use crate::sql::{Row, SqlError, Transaction, deleted, put as put_one, read, read_one, values};
+use crate::sql::{Row, SqlError, Transaction, deleted, insert_or_update, put as put_one, read, read_one, values};
 use crate::{Limit, StoreError};
 
 const ALL: &str = "
@@ -58,14 +58,8 @@ pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Attachment>, St
 
 pub(crate) async fn put(sql: &mut dyn Transaction, attachment: &Attachment, expect: Expect) -> Result<(), StoreError> {
     let Attachment { cluster, name, .. } = attachment;
-    let mut values = values![*cluster, name.as_str(), attachment.plugin, attachment.attached_at];
-    let written = match expect {
-        Expect::Absent => sql.change(INSERT, values).await,
-        Expect::Revision(revision) => {
-            values.extend(values![revision]);
-            sql.change(UPDATE, values).await
-        }
-    };
+    let values = values![*cluster, name.as_str(), attachment.plugin, attachment.attached_at];
+    let written = insert_or_update(sql, INSERT, UPDATE, values, expect).await;
     put_one(written, || format!("plugin {name} of {cluster}"))?;
     check_limit(sql, *cluster).await
 }

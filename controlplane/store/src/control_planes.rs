@@ -4,7 +4,7 @@ use tenure_control_model::{ControlPlane, Expect, Revision};
 use tenure_types::WallTime;
 
 use crate::StoreError;
-use crate::sql::{Row, SqlError, Transaction, deleted, put as put_one, read, values};
+use crate::sql::{Row, SqlError, Transaction, deleted, insert_or_update, put as put_one, read, values};
 
 const ALL: &str = "
 SELECT
@@ -60,7 +60,7 @@ pub(crate) async fn expect_leader(sql: &mut dyn Transaction, process: u64) -> Re
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, row: &ControlPlane, expect: Expect) -> Result<(), StoreError> {
-    let mut values = values![
+    let values = values![
         row.name.as_str(),
         row.process,
         row.leads,
@@ -68,16 +68,8 @@ pub(crate) async fn put(sql: &mut dyn Transaction, row: &ControlPlane, expect: E
         row.metrics,
         row.seen_at
     ];
-    let statement = match expect {
-        Expect::Absent => INSERT,
-        Expect::Revision(revision) => {
-            values.extend(values![revision]);
-            UPDATE
-        }
-    };
-    put_one(sql.change(statement, values).await, || {
-        format!("control plane {}", row.name)
-    })
+    let written = insert_or_update(sql, INSERT, UPDATE, values, expect).await;
+    put_one(written, || format!("control plane {}", row.name))
 }
 
 pub(crate) async fn delete(sql: &mut dyn Transaction, name: &str, revision: Revision) -> Result<(), StoreError> {

@@ -5,7 +5,7 @@ use tenure_types::{NodeRole, WallTime};
 
 use crate::StoreError;
 use crate::column::{List, word_columns};
-use crate::sql::{Transaction, Value, put as put_one, read, values};
+use crate::sql::{Transaction, insert_or_update, put as put_one, read, values};
 
 const AUTHORITIES: &str = "
 SELECT purpose, sha256, state, certificate_pem, key_pem, created_at, since, revision
@@ -103,8 +103,8 @@ pub(crate) async fn put_authority(
         row.created_at,
         row.since
     ];
-    let name = format!("the authority for {}", row.purpose.name());
-    put(sql, (INSERT_AUTHORITY, UPDATE_AUTHORITY), values, expect, name).await
+    let written = insert_or_update(sql, INSERT_AUTHORITY, UPDATE_AUTHORITY, values, expect).await;
+    put_one(written, || format!("the authority for {}", row.purpose.name()))
 }
 
 /// Returns all identities, ordered by key.
@@ -135,14 +135,8 @@ pub(crate) async fn put_identity(sql: &mut dyn Transaction, row: &Identity, expe
         row.joined_at,
         row.revoked_at
     ];
-    put(
-        sql,
-        (INSERT_IDENTITY, UPDATE_IDENTITY),
-        values,
-        expect,
-        format!("the key of {name}"),
-    )
-    .await
+    let written = insert_or_update(sql, INSERT_IDENTITY, UPDATE_IDENTITY, values, expect).await;
+    put_one(written, || format!("the key of {name}"))
 }
 
 /// Returns all join tokens, ordered by id.
@@ -169,36 +163,12 @@ pub(crate) async fn put_token(sql: &mut dyn Transaction, row: &JoinToken, expect
         row.expires_at,
         row.revoked_at
     ];
-    put(
-        sql,
-        (INSERT_TOKEN, UPDATE_TOKEN),
-        values,
-        expect,
-        format!("join token {}", row.id),
-    )
-    .await
+    let written = insert_or_update(sql, INSERT_TOKEN, UPDATE_TOKEN, values, expect).await;
+    put_one(written, || format!("join token {}", row.id))
 }
 
 /// Deletes the join tokens that ended before this time.
 pub(crate) async fn forget(sql: &mut dyn Transaction, before: WallTime) -> Result<(), StoreError> {
     sql.change(FORGET_TOKENS, values![before]).await?;
     Ok(())
-}
-
-/// Inserts a row, or updates it with the expected revision as the last parameter.
-async fn put(
-    sql: &mut dyn Transaction,
-    (insert, update): (&'static str, &'static str),
-    mut values: Vec<Value>,
-    expect: Expect,
-    name: String,
-) -> Result<(), StoreError> {
-    let statement = match expect {
-        Expect::Absent => insert,
-        Expect::Revision(revision) => {
-            values.extend(values![revision]);
-            update
-        }
-    };
-    put_one(sql.change(statement, values).await, || name)
 }

@@ -6,7 +6,7 @@ use tenure_types::{NodeId, WallTime};
 
 use crate::StoreError;
 use crate::column::{List, word_columns};
-use crate::sql::{Row, SqlError, Transaction, Value, deleted, put as put_one, read, values};
+use crate::sql::{Row, SqlError, Transaction, Value, deleted, insert_or_update, put as put_one, read, values};
 
 const ALL: &str = "
 SELECT
@@ -86,14 +86,7 @@ pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Node>, StoreErr
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, node: &Node, expect: Expect) -> Result<(), StoreError> {
-    let mut values = columns(node);
-    let written = match expect {
-        Expect::Absent => sql.change(INSERT, values).await,
-        Expect::Revision(revision) => {
-            values.extend(values![revision]);
-            sql.change(UPDATE, values).await
-        }
-    };
+    let written = insert_or_update(sql, INSERT, UPDATE, columns(node), expect).await;
     put_one(written, || node.id.to_string())
 }
 

@@ -7,7 +7,7 @@ use tenure_control_model::{
 use tenure_types::WallTime;
 
 use crate::column::{List, word_columns};
-use crate::sql::{Row, SqlError, Transaction, Value, put as put_one, read, read_one, values};
+use crate::sql::{Row, SqlError, Transaction, Value, insert_or_update, put as put_one, read, read_one, values};
 use crate::{FORGET_ROWS_MAX, Page, StoreError};
 
 macro_rules! select {
@@ -150,14 +150,7 @@ pub(crate) async fn has_unfinished(sql: &mut dyn Transaction, tenant: TenantKey)
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, operation: &Operation, expect: Expect) -> Result<(), StoreError> {
-    let mut values = columns(operation);
-    let written = match expect {
-        Expect::Absent => sql.change(INSERT, values).await,
-        Expect::Revision(revision) => {
-            values.extend(values![revision]);
-            sql.change(UPDATE, values).await
-        }
-    };
+    let written = insert_or_update(sql, INSERT, UPDATE, columns(operation), expect).await;
     put_one(written, || format!("operation {}", operation.id))?;
     sql.change(UNLOCK, values![operation.id]).await?;
     for Lock(name) in operation.locks.iter().filter(|_| !operation.state.is_over()) {

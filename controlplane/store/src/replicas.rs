@@ -5,7 +5,7 @@ use tenure_types::NodeId;
 
 use crate::StoreError;
 use crate::column::word_columns;
-use crate::sql::{Row, SqlError, Transaction, Value, deleted, put as put_one, read, values};
+use crate::sql::{Row, SqlError, Transaction, Value, deleted, insert_or_update, put as put_one, read, values};
 
 const ALL: &str = "
 SELECT
@@ -82,14 +82,7 @@ pub(crate) async fn put(sql: &mut dyn Transaction, replica: &Replica, expect: Ex
         sql.change(DELETE_DISPLACED, values![shard, node, port, replica.inherits_port])
             .await?;
     }
-    let mut values = columns(replica);
-    let written = match expect {
-        Expect::Absent => sql.change(INSERT, values).await,
-        Expect::Revision(revision) => {
-            values.extend(values![revision]);
-            sql.change(UPDATE, values).await
-        }
-    };
+    let written = insert_or_update(sql, INSERT, UPDATE, columns(replica), expect).await;
     put_one(written, || format!("replica of {shard} on {node} at port {port}"))
 }
 

@@ -6,7 +6,7 @@ use tenure_types::{Epoch, Lsn, Owner, StreamId, WallTime};
 
 use crate::StoreError;
 use crate::column::{List, word_columns};
-use crate::sql::{Row, SqlError, Transaction, Value, deleted, put as put_one, read, values};
+use crate::sql::{Row, SqlError, Transaction, Value, deleted, insert_or_update, put as put_one, read, values};
 
 const ALL: &str = "
 SELECT
@@ -80,14 +80,7 @@ pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Shard>, StoreEr
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, shard: &Shard, expect: Expect) -> Result<(), StoreError> {
-    let mut values = columns(shard);
-    let written = match expect {
-        Expect::Absent => sql.change(INSERT, values).await,
-        Expect::Revision(revision) => {
-            values.extend(values![revision]);
-            sql.change(UPDATE, values).await
-        }
-    };
+    let written = insert_or_update(sql, INSERT, UPDATE, columns(shard), expect).await;
     put_one(written, || format!("shard {} of {}", shard.name, shard.cluster))?;
     crate::usage::note_stream(sql, shard.stream).await
 }

@@ -12,6 +12,7 @@ use std::error::Error;
 
 use async_trait::async_trait;
 use sqlx::error::ErrorKind;
+use tenure_control_model::Expect;
 
 use crate::StoreError;
 use crate::column::Column;
@@ -173,6 +174,23 @@ macro_rules! values {
     };
 }
 pub(crate) use values;
+
+/// Inserts a row, or updates it with the expected revision as the last parameter. Returns the number of changed rows.
+pub(crate) async fn insert_or_update(
+    sql: &mut dyn Transaction,
+    insert: &'static str,
+    update: &'static str,
+    mut values: Vec<Value>,
+    expect: Expect,
+) -> Result<u64, SqlError> {
+    match expect {
+        Expect::Absent => sql.change(insert, values).await,
+        Expect::Revision(revision) => {
+            values.push(revision.write());
+            sql.change(update, values).await
+        }
+    }
+}
 
 /// Checks the result of writing one row. Anything but one changed row is a conflict with another writer.
 pub(crate) fn put(written: Result<u64, SqlError>, row: impl FnOnce() -> String) -> Result<(), StoreError> {

@@ -6,7 +6,7 @@ use tenure_types::{NodeId, TenantCode, WallTime};
 
 use crate::StoreError;
 use crate::column::List;
-use crate::sql::{Row, SqlError, Transaction, Value, deleted, put as put_one, read, values};
+use crate::sql::{Row, SqlError, Transaction, Value, deleted, insert_or_update, put as put_one, read, values};
 
 const ALL: &str = "
 SELECT
@@ -52,14 +52,7 @@ pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Tenant>, StoreE
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, tenant: &Tenant, expect: Expect) -> Result<(), StoreError> {
-    let mut values = columns(tenant);
-    let written = match expect {
-        Expect::Absent => sql.change(INSERT, values).await,
-        Expect::Revision(revision) => {
-            values.extend(values![revision]);
-            sql.change(UPDATE, values).await
-        }
-    };
+    let written = insert_or_update(sql, INSERT, UPDATE, columns(tenant), expect).await;
     put_one(written, || format!("tenant {}", tenant.name))
 }
 

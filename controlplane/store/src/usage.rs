@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use tenure_control_model::{Expect, Hour, Name, StreamUsage, Sweep, TenantKey, Usage, UsageSum};
 use tenure_types::StreamId;
 
-use crate::sql::{Row, SqlError, Transaction, Value, put as put_one, read, read_one, values};
+use crate::sql::{Row, SqlError, Transaction, Value, insert_or_update, put as put_one, read, read_one, values};
 use crate::{FORGET_ROWS_MAX, StoreError};
 
 /// Selection of usage, and the sums to make of it.
@@ -216,14 +216,8 @@ pub(crate) async fn sweep(sql: &mut dyn Transaction) -> Result<Option<Sweep>, St
 }
 
 pub(crate) async fn put_sweep(sql: &mut dyn Transaction, sweep: &Sweep, expect: Expect) -> Result<(), StoreError> {
-    let mut values = values![sweep.from, sweep.to, sweep.next];
-    let written = match expect {
-        Expect::Absent => sql.change(INSERT_SWEEP, values).await,
-        Expect::Revision(revision) => {
-            values.extend(values![revision]);
-            sql.change(UPDATE_SWEEP, values).await
-        }
-    };
+    let values = values![sweep.from, sweep.to, sweep.next];
+    let written = insert_or_update(sql, INSERT_SWEEP, UPDATE_SWEEP, values, expect).await;
     put_one(written, || "the sweep over usage".to_owned())
 }
 
