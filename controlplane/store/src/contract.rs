@@ -20,7 +20,7 @@ pub mod node;
 pub mod number;
 pub mod plugin;
 pub mod row;
-mod sample;
+pub(crate) mod sample;
 pub mod snapshot;
 pub mod usage;
 pub mod world;
@@ -130,6 +130,7 @@ mod tests {
             ("constraint", include_str!("contract/constraint.rs")),
             ("control_plane", include_str!("contract/control_plane.rs")),
             ("forget", include_str!("contract/forget.rs")),
+            ("identity", include_str!("contract/identity.rs")),
             ("key", include_str!("contract/key.rs")),
             ("list", include_str!("contract/list.rs")),
             ("node", include_str!("contract/node.rs")),

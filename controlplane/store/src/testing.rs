@@ -16,8 +16,10 @@ use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection, SqliteConnection};
 use tempfile::TempDir;
+use tenure_control_model::{Change, Expect, Write};
 
 use crate::contract::UnderTest;
+pub use crate::contract::sample::tenant;
 use crate::{PostgresStore, SqliteStore, Store};
 
 /// Variable with the URL of the server on which [`TestStore`] creates its schemas.
@@ -192,4 +194,9 @@ pub async fn rerun_on_postgres(arguments: &[&str]) {
         .unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && !printed.contains(" 0 passed"), "{printed}");
+}
+
+/// Returns the change that adds a tenant.
+pub fn new_tenant(number: u32) -> Change {
+    Write::PutTenant(tenant(number.into()), Expect::Absent).into()
 }

@@ -2,30 +2,16 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use sqlx::{Connection, Executor, PgConnection};
-use tenure_control_model::{Change, Expect, Revision, Tenant, TenantKey, Write};
+use tenure_control_model::{Change, Write};
 use tenure_control_store::contract::{UnderTest, world};
-use tenure_control_store::testing::{TestServer, TestStore, rerun_on_postgres};
+use tenure_control_store::testing::{TestServer, TestStore, new_tenant, rerun_on_postgres};
 use tenure_control_store::{Counter, OpenError, PostgresStore, SqliteStore, Store, StoreError};
-use tenure_types::{TenantId, TenantSpec, WallTime};
 
 tenure_control_store::store_contract!(run, TestStore::new().await);
 
 #[tokio::test]
 async fn all_of_them_pass_on_postgresql() {
     rerun_on_postgres(&["--skip", "postgresql"]).await;
-}
-
-fn new_tenant(number: u32) -> Change {
-    let tenant = Tenant {
-        id: TenantKey::new(number.into()),
-        number: TenantId::new(number.into()),
-        name: format!("tenant-{number}").parse().unwrap(),
-        spec: TenantSpec::default(),
-        crashes: Vec::new(),
-        created_at: WallTime::from_unix_millis(0),
-        revision: Revision::FIRST,
-    };
-    Write::PutTenant(tenant, Expect::Absent).into()
 }
 
 /// A table is dropped behind the back of the stores, so reading the whole world would fail.

@@ -101,7 +101,7 @@ pub async fn an_insert_over_an_existing_row_is_refused(under_test: &mut impl Und
         ]
     };
     for (write, _) in writes(Expect::Absent) {
-        apply(&store, single(write)).await;
+        apply(&store, write).await;
     }
     let before = store.world().await.unwrap();
     for (write, row) in writes(Expect::Absent) {
@@ -109,7 +109,7 @@ pub async fn an_insert_over_an_existing_row_is_refused(under_test: &mut impl Und
     }
     assert_eq!(store.world().await.unwrap(), before);
     for (write, _) in writes(Expect::Revision(Revision::FIRST)) {
-        apply(&store, single(write)).await;
+        apply(&store, write).await;
     }
 }
 
@@ -119,8 +119,8 @@ pub async fn a_write_with_an_outdated_revision_is_refused(under_test: &mut impl 
     let cluster = apply_cluster(&store).await;
     let (shard, other) = (shard(&cluster, 1), shard(&cluster, 2));
     let first = Expect::Revision(Revision::FIRST);
-    apply(&store, single(Write::PutOperation(operation(1), Expect::Absent))).await;
-    apply(&store, single(Write::PutApiKey(api_key(1), Expect::Absent))).await;
+    apply(&store, Write::PutOperation(operation(1), Expect::Absent)).await;
+    apply(&store, Write::PutApiKey(api_key(1), Expect::Absent)).await;
     let puts = [
         (Write::PutTenant(tenant(1), first), "tenant tenant-1"),
         (Write::PutNode(node(1), first), "node-1"),
@@ -131,7 +131,7 @@ pub async fn a_write_with_an_outdated_revision_is_refused(under_test: &mut impl 
         (Write::PutApiKey(api_key(1), first), "API key key_"),
     ];
     for (write, _) in puts.clone() {
-        apply(&store, single(write)).await;
+        apply(&store, write).await;
     }
     for (write, row) in puts {
         assert_conflict(store.apply(single(write)).await, row);
@@ -205,7 +205,7 @@ pub async fn a_change_of_desired_states_begins_one_generation(under_test: &mut i
         Write::PutGateway(gateway()),
     ];
     for (write, generation) in loud.into_iter().zip(3..) {
-        assert_eq!(apply(&store, single(write)).await, generation);
+        assert_eq!(apply(&store, write).await, generation);
         assert_eq!(store.world().await.unwrap().generation, generation);
     }
 }
@@ -240,12 +240,12 @@ pub async fn the_store_counts_revisions_itself(under_test: &mut impl UnderTest) 
     let store = under_test.store();
     let mut tenant = tenant(1);
     tenant.revision = Revision::new(77);
-    apply(&store, single(Write::PutTenant(tenant.clone(), Expect::Absent))).await;
+    apply(&store, Write::PutTenant(tenant.clone(), Expect::Absent)).await;
     for number in 1..4 {
         let revision = Revision::new(number);
         assert_eq!(store.world().await.unwrap().tenants[0].revision, revision);
         let write = Write::PutTenant(tenant.clone(), Expect::Revision(revision));
-        apply(&store, single(write)).await;
+        apply(&store, write).await;
     }
 }
 
@@ -254,7 +254,7 @@ pub async fn writes_are_applied_in_order(under_test: &mut impl UnderTest) {
     let store = under_test.store();
     let (mut old, mut new, mut node) = (tenant(1), tenant(2), node(1));
     new.name = old.name.clone();
-    apply(&store, single(Write::PutTenant(old.clone(), Expect::Absent))).await;
+    apply(&store, Write::PutTenant(old.clone(), Expect::Absent)).await;
     old.name = name("formerly");
     node.policy = NodePolicy::Cordoned;
     let change = single(Write::PutTenant(old, Expect::Revision(Revision::FIRST)))

@@ -20,7 +20,7 @@ pub async fn deleting_a_cluster_deletes_its_shards_and_replicas(under_test: &mut
         .with(Write::PutReplica(replica(&shard, 1), Expect::Absent))
         .with(Write::AddEvent(event(1)));
     apply(&store, other).await;
-    apply(&store, single(Write::DeleteCluster(deleted.id, Revision::FIRST))).await;
+    apply(&store, Write::DeleteCluster(deleted.id, Revision::FIRST)).await;
     let world = store.world().await.unwrap();
     let clusters: Vec<_> = world.clusters.iter().map(|cluster| cluster.id).collect();
     assert_eq!(clusters, [remaining.id]);
@@ -86,11 +86,7 @@ pub async fn a_replica_displaces_the_retired_one_with_its_port_or_its_row(under_
 pub async fn a_port_that_was_given_up_is_refused_to_other_tenants(under_test: &mut impl UnderTest) {
     let old = apply_cluster(&under_test.store()).await;
     let port = replica(&shard(&old, 1), 1).port;
-    apply(
-        &under_test.store(),
-        single(Write::DeleteCluster(old.id, Revision::FIRST)),
-    )
-    .await;
+    apply(&under_test.store(), Write::DeleteCluster(old.id, Revision::FIRST)).await;
     under_test.restart().await;
     let store = under_test.store();
     let new = |number| Cluster {
@@ -125,17 +121,17 @@ pub async fn a_port_that_was_given_up_is_refused_to_other_tenants(under_test: &m
         assert_conflict(store.apply(single(taker.clone())).await, "the tenant of port");
         apply(
             &store,
-            single(Write::FreePorts(Vec::from_iter(resting.iter().nth(at).cloned()))),
+            Write::FreePorts(Vec::from_iter(resting.iter().nth(at).cloned())),
         )
         .await;
-        apply(&store, single(taker)).await;
+        apply(&store, taker).await;
     }
 }
 
 /// Different callers can use the same key.
 pub async fn an_idempotency_key_is_stored_once_per_caller(under_test: &mut impl UnderTest) {
     let store = under_test.store();
-    apply(&store, single(Write::Remember(remembered(1)))).await;
+    apply(&store, Write::Remember(remembered(1))).await;
     let again = Remembered {
         status: 500,
         ..remembered(1)
@@ -144,7 +140,7 @@ pub async fn an_idempotency_key_is_stored_once_per_caller(under_test: &mut impl 
     assert_conflict(store.apply(change).await, "key 1");
     assert_eq!(store.world().await.unwrap().tenants, []);
     let by = api_key(2).id;
-    apply(&store, single(Write::Remember(Remembered { by, ..again }))).await;
+    apply(&store, Write::Remember(Remembered { by, ..again })).await;
     assert_eq!(
         store.remembered(api_key(1).id, "key 1").await.unwrap(),
         Some(remembered(1))
@@ -185,11 +181,7 @@ pub async fn a_tenant_in_use_cannot_be_deleted(under_test: &mut impl UnderTest) 
     apply(&store, change).await;
     assert_in_use(delete().await, "tenant ten_");
     let over = finished_operation(1, at(20));
-    apply(
-        &store,
-        single(Write::PutOperation(over, Expect::Revision(Revision::FIRST))),
-    )
-    .await;
+    apply(&store, Write::PutOperation(over, Expect::Revision(Revision::FIRST))).await;
     delete().await.unwrap();
     assert_eq!(store.world().await.unwrap().tenants, []);
     assert!(
@@ -207,7 +199,7 @@ pub async fn deleting_a_tenant_deletes_its_api_keys(under_test: &mut impl UnderT
         .with(Write::PutApiKey(api_key(1), Expect::Absent))
         .with(Write::PutApiKey(platform.clone(), Expect::Absent));
     apply(&store, change).await;
-    apply(&store, single(Write::DeleteTenant(tenant(1).id, Revision::FIRST))).await;
+    apply(&store, Write::DeleteTenant(tenant(1).id, Revision::FIRST)).await;
     assert_eq!(store.api_key(api_key(1).id).await.unwrap(), None);
     assert_eq!(store.api_keys(None, &all()).await.unwrap(), [platform]);
 }
@@ -264,7 +256,7 @@ pub async fn names_numbers_streams_and_ports_are_unique(under_test: &mut impl Un
         (Write::PutShard(same_shard_name, Expect::Absent), "shard 0001"),
         (Write::PutReplica(same_port.clone(), Expect::Absent), "replica of shd_"),
     ];
-    apply(&store, single(Write::PutShard(fresh, Expect::Absent))).await;
+    apply(&store, Write::PutShard(fresh, Expect::Absent)).await;
     for (write, row) in refused {
         assert_conflict(store.apply(single(write)).await, row);
     }
@@ -290,7 +282,7 @@ pub async fn a_lock_has_one_unfinished_operation_at_a_time(under_test: &mut impl
         operation.locks = names.iter().map(|name| Lock((*name).to_owned())).collect();
         Write::PutOperation(operation, Expect::Absent)
     };
-    apply(&store, single(locking(1, &["a", "b"]))).await;
+    apply(&store, locking(1, &["a", "b"])).await;
     assert_conflict(store.apply(single(locking(2, &["c", "b"]))).await, "lock b");
     apply(
         &store,

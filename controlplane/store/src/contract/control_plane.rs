@@ -21,7 +21,7 @@ pub async fn one_control_plane_leads_and_only_its_changes_are_applied(under_test
     };
     // Sorted by bytes, which most collations don't do.
     for row in [row("a", u64::MAX, true), row("B", 2, false), row("a-c", 3, false)] {
-        apply(&store, single(Write::PutControlPlane(row, Expect::Absent))).await;
+        apply(&store, Write::PutControlPlane(row, Expect::Absent)).await;
     }
     let taking = single(Write::PutControlPlane(
         row("B", 2, true),
@@ -29,12 +29,8 @@ pub async fn one_control_plane_leads_and_only_its_changes_are_applied(under_test
     ));
     assert_conflict(store.apply(taking.clone()).await, "control plane B");
     assert_conflict(store.apply(single(Write::ExpectLeader(2))).await, "lease");
-    apply(&store, single(Write::ExpectLeader(u64::MAX))).await;
-    apply(
-        &store,
-        single(Write::DeleteControlPlane("a".to_owned(), Revision::FIRST)),
-    )
-    .await;
+    apply(&store, Write::ExpectLeader(u64::MAX)).await;
+    apply(&store, Write::DeleteControlPlane("a".to_owned(), Revision::FIRST)).await;
     apply(&store, taking).await;
     assert_conflict(store.apply(single(Write::ExpectLeader(u64::MAX))).await, "lease");
 }
@@ -64,7 +60,7 @@ pub async fn recalled_states_last_as_long_as_the_recovery(under_test: &mut impl 
         (recovery(true), 2),
         (Write::PutRecovery(None), 0),
     ] {
-        apply(&store, single(write)).await;
+        apply(&store, write).await;
         assert_eq!(store.world().await.unwrap().recalled.len(), count);
     }
 }
@@ -73,7 +69,7 @@ pub async fn recalled_states_last_as_long_as_the_recovery(under_test: &mut impl 
 pub async fn a_timeline_begins_above_all_numbers_of_earlier_ones(under_test: &mut impl UnderTest) {
     let store = under_test.store();
     assert_eq!(
-        apply(&store, single(Write::BeginTimeline(Timeline::new(3)))).await,
+        apply(&store, Write::BeginTimeline(Timeline::new(3))).await,
         3_000_000_000_000
     );
     for counter in [Counter::Tenant, Counter::Stream] {

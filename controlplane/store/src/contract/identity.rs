@@ -67,7 +67,7 @@ pub async fn a_join_token_is_forgotten_after_its_end(under_test: &mut impl Under
             revoked_at,
             revision: Revision::FIRST,
         };
-        apply(&store, single(Write::PutJoinToken(token, Expect::Absent))).await;
+        apply(&store, Write::PutJoinToken(token, Expect::Absent)).await;
     }
     store.forget(at(5), at(5)).await.unwrap();
     assert_eq!(

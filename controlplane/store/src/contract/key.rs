@@ -28,7 +28,7 @@ pub async fn live_keys_of_a_tenant_are_counted(under_test: &mut impl UnderTest) 
         platform_owner(5),
     ];
     for key in keys {
-        apply(&store, single(Write::PutApiKey(key, Expect::Absent))).await;
+        apply(&store, Write::PutApiKey(key, Expect::Absent)).await;
     }
     assert_eq!(store.live_api_keys(tenant, at(20)).await.unwrap(), 2);
 }
@@ -37,7 +37,7 @@ pub async fn live_keys_of_a_tenant_are_counted(under_test: &mut impl UnderTest) 
 pub async fn two_owners_cannot_revoke_each_other_at_the_same_time(under_test: &mut impl UnderTest) {
     let store = under_test.store();
     for number in [1, 2] {
-        apply(&store, single(Write::PutApiKey(platform_owner(number), Expect::Absent))).await;
+        apply(&store, Write::PutApiKey(platform_owner(number), Expect::Absent)).await;
     }
     let revoke = |number| store.apply(single(Write::RevokeApiKey(platform_owner(number).id, at(20))));
     let (one, other) = future::join(revoke(1), revoke(2)).await;
@@ -66,7 +66,7 @@ pub async fn the_last_permanent_owner_key_of_the_platform_cannot_be_revoked(unde
         ..platform_owner(5)
     };
     for key in [platform_owner(1), ends(2, 30), ends(3, 15), of_tenant, admin] {
-        apply(&store, single(Write::PutApiKey(key, Expect::Absent))).await;
+        apply(&store, Write::PutApiKey(key, Expect::Absent)).await;
     }
     let revoke = |number| store.apply(single(Write::RevokeApiKey(platform_owner(number).id, at(20))));
     assert_in_use(revoke(1).await, "API key key_");
@@ -79,9 +79,9 @@ pub async fn the_last_permanent_owner_key_of_the_platform_cannot_be_revoked(unde
     }
     assert_in_use(revoke(1).await, "API key key_");
     // An owner key that expires is no replacement.
-    apply(&store, single(Write::PutApiKey(ends(6, 1000), Expect::Absent))).await;
+    apply(&store, Write::PutApiKey(ends(6, 1000), Expect::Absent)).await;
     assert_in_use(revoke(1).await, "API key key_");
-    apply(&store, single(Write::PutApiKey(platform_owner(7), Expect::Absent))).await;
+    apply(&store, Write::PutApiKey(platform_owner(7), Expect::Absent)).await;
     revoke(1).await.unwrap();
     revoke(1).await.unwrap();
     assert_in_use(revoke(7).await, "API key key_");
@@ -112,14 +112,14 @@ pub async fn only_a_valid_owner_key_of_the_platform_counts(under_test: &mut impl
         },
     ];
     for key in others {
-        apply(&store, single(Write::PutApiKey(key, Expect::Absent))).await;
+        apply(&store, Write::PutApiKey(key, Expect::Absent)).await;
     }
     assert!(!store.platform_owner_lives(at(20)).await.unwrap());
     assert!(
         store.platform_owner_lives(at(19)).await.unwrap(),
         "its key has not expired yet"
     );
-    apply(&store, single(Write::PutApiKey(platform_owner(5), Expect::Absent))).await;
+    apply(&store, Write::PutApiKey(platform_owner(5), Expect::Absent)).await;
     assert!(store.platform_owner_lives(at(20)).await.unwrap());
 }
 
@@ -142,7 +142,7 @@ pub async fn sign_ins_are_limited_deleted_once_and_forgotten(under_test: &mut im
     for (number, is_kept) in [(0, true), (1, false), (2, true)] {
         assert_eq!(store.sign_in([number; 32]).await.unwrap(), is_kept.then(|| row(number)));
     }
-    apply(&store, single(Write::DeleteSignIn([2; 32]))).await;
+    apply(&store, Write::DeleteSignIn([2; 32])).await;
     assert!(store.apply(single(Write::DeleteSignIn([2; 32]))).await.is_err());
     store.forget(at(13), at(0)).await.unwrap();
     for (number, is_kept) in [(0, false), (3, false), (4, true)] {

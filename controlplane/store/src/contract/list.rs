@@ -74,12 +74,12 @@ pub async fn a_finished_operation_is_in_the_list_but_not_in_the_world(under_test
     let store = under_test.store();
     for number in [1, 2] {
         let put = Write::PutOperation(operation(number), Expect::Absent);
-        apply(&store, single(put)).await;
+        apply(&store, put).await;
     }
     assert_eq!(store.world().await.unwrap().operations, [operation(1), operation(2)]);
     let over = finished_operation(1, at(20));
     let put = Write::PutOperation(over.clone(), Expect::Revision(Revision::FIRST));
-    apply(&store, single(put)).await;
+    apply(&store, put).await;
     assert_eq!(store.world().await.unwrap().operations, [operation(2)]);
     let listed = store.operations(None, &all()).await.unwrap();
     assert_eq!(ids(&listed, |row| row.id.get()), [2, 1]);

@@ -12,15 +12,15 @@ pub async fn changing_a_node_keeps_a_newer_lease(under_test: &mut impl UnderTest
     let store = under_test.store();
     apply_base(&store).await;
     let mut read = store.world().await.unwrap().nodes[0].clone();
-    apply(&store, single(Write::RenewNode(read.id, at(500)))).await;
+    apply(&store, Write::RenewNode(read.id, at(500))).await;
     read.policy = NodePolicy::Cordoned;
-    apply(&store, single(Write::PutNode(read, Expect::Revision(Revision::FIRST)))).await;
+    apply(&store, Write::PutNode(read, Expect::Revision(Revision::FIRST))).await;
     let mut stored = store.world().await.unwrap().nodes[0].clone();
     assert_eq!((stored.policy, stored.seen_at), (NodePolicy::Cordoned, at(500)));
     // A change with a later time renews the lease, as at the beginning of a session.
     stored.seen_at = at(900);
     let revision = stored.revision;
-    apply(&store, single(Write::PutNode(stored, Expect::Revision(revision)))).await;
+    apply(&store, Write::PutNode(stored, Expect::Revision(revision))).await;
     assert_eq!(store.world().await.unwrap().nodes[0].seen_at, at(900));
 }
 
@@ -28,11 +28,11 @@ pub async fn changing_a_node_keeps_a_newer_lease(under_test: &mut impl UnderTest
 pub async fn a_report_replaces_the_previous_one(under_test: &mut impl UnderTest) {
     let store = under_test.store();
     apply_base(&store).await;
-    apply(&store, single(Write::PutReport(report(2)))).await;
+    apply(&store, Write::PutReport(report(2))).await;
     let mut changed = report(2);
     changed.replicas.remove(4);
     changed.replicas[0].keys += 1;
-    apply(&store, single(Write::PutReport(changed.clone()))).await;
+    apply(&store, Write::PutReport(changed.clone())).await;
     assert_eq!(store.world().await.unwrap().reports, [changed]);
     let short = NodeReport {
         node: NodeId::new(2),
@@ -46,7 +46,7 @@ pub async fn a_report_replaces_the_previous_one(under_test: &mut impl UnderTest)
         loads: Vec::new().into(),
         failed_checks: Vec::new().into(),
     };
-    apply(&store, single(Write::PutReport(short.clone()))).await;
+    apply(&store, Write::PutReport(short.clone())).await;
     assert_eq!(store.world().await.unwrap().reports, [short]);
 }
 
@@ -55,14 +55,14 @@ pub async fn renewing_a_lease_keeps_the_revision(under_test: &mut impl UnderTest
     let store = under_test.store();
     apply_base(&store).await;
     for node in [1, 7] {
-        apply(&store, single(Write::RenewNode(NodeId::new(node), at(500)))).await;
+        apply(&store, Write::RenewNode(NodeId::new(node), at(500))).await;
     }
     let [mut first, second] = [node(1), node(2)];
     first.seen_at = at(500);
     let world = store.world().await.unwrap();
     assert_eq!(world.nodes, [first.clone(), second]);
     assert_eq!(world.generation, 1);
-    apply(&store, single(Write::PutNode(first, Expect::Revision(Revision::FIRST)))).await;
+    apply(&store, Write::PutNode(first, Expect::Revision(Revision::FIRST))).await;
 }
 
 /// A policy concerns its node, so it begins a generation.
@@ -99,12 +99,12 @@ pub async fn a_node_is_deleted_with_its_report_once_nothing_refers_to_it(under_t
     let store = under_test.store();
     let cluster = apply_cluster(&store).await;
     let delete = single(Write::DeleteNode(NodeId::new(2), Revision::FIRST));
-    apply(&store, single(Write::PutReport(report(2)))).await;
+    apply(&store, Write::PutReport(report(2))).await;
     assert!(matches!(
         store.apply(delete.clone()).await,
         Err(StoreError::InUse { .. })
     ));
-    apply(&store, single(Write::DeleteCluster(cluster.id, cluster.revision))).await;
+    apply(&store, Write::DeleteCluster(cluster.id, cluster.revision)).await;
     apply(&store, delete).await;
     apply(
         &store,

@@ -26,7 +26,7 @@ pub async fn a_plugin_and_its_module_are_read_back(under_test: &mut impl UnderTe
     let store = under_test.store();
     apply_base(&store).await;
     let plugin = plugin(1);
-    apply(&store, single(add(&plugin))).await;
+    apply(&store, add(&plugin)).await;
     under_test.restart().await;
     let store = under_test.store();
     let found = store.plugin(plugin.tenant, &plugin.name, plugin.version).await.unwrap();
@@ -44,8 +44,8 @@ pub async fn a_plugin_and_its_module_are_read_back(under_test: &mut impl UnderTe
 pub async fn versions_and_modules_are_unique_within_a_tenant(under_test: &mut impl UnderTest) {
     let store = under_test.store();
     apply_base(&store).await;
-    apply(&store, single(Write::PutTenant(tenant(2), Expect::Absent))).await;
-    apply(&store, single(add(&plugin(1)))).await;
+    apply(&store, Write::PutTenant(tenant(2), Expect::Absent)).await;
+    apply(&store, add(&plugin(1))).await;
     let same_version = Plugin {
         name: plugin(1).name,
         version: plugin(1).version,
@@ -62,8 +62,8 @@ pub async fn versions_and_modules_are_unique_within_a_tenant(under_test: &mut im
             tenant: TenantKey::new(2),
             ..duplicate
         };
-        apply(&store, single(add(&of_other_tenant))).await;
-        apply(&store, single(Write::DeletePlugin(of_other_tenant.id))).await;
+        apply(&store, add(&of_other_tenant)).await;
+        apply(&store, Write::DeletePlugin(of_other_tenant.id)).await;
     }
     assert_eq!(store.module(plugin(2).id).await.unwrap(), None);
 }
@@ -72,7 +72,7 @@ pub async fn versions_and_modules_are_unique_within_a_tenant(under_test: &mut im
 pub async fn the_number_and_size_of_plugins_per_tenant_are_limited(under_test: &mut impl UnderTest) {
     let store = under_test.store();
     apply_base(&store).await;
-    apply(&store, single(Write::PutTenant(tenant(2), Expect::Absent))).await;
+    apply(&store, Write::PutTenant(tenant(2), Expect::Absent)).await;
     let max = tenant(1).spec.plugins_max;
     let writes = (1..=max).map(|number| add(&plugin(number))).collect();
     apply(&store, Change { writes }).await;
@@ -86,12 +86,12 @@ pub async fn the_number_and_size_of_plugins_per_tenant_are_limited(under_test: &
         bytes,
         ..plugin(number)
     };
-    apply(&store, single(add(&large(2001, PLUGIN_BYTES_OF_TENANT_MAX - 1)))).await;
+    apply(&store, add(&large(2001, PLUGIN_BYTES_OF_TENANT_MAX - 1))).await;
     assert_full(
         store.apply(single(add(&large(2002, 2)))).await,
         Limit::PluginBytesOfTenant,
     );
-    apply(&store, single(add(&large(2003, 1)))).await;
+    apply(&store, add(&large(2003, 1))).await;
     assert_eq!(store.plugins(TenantKey::new(2), None, &all()).await.unwrap().len(), 2);
     assert_eq!(
         store.module(PluginId::new(2002)).await.unwrap(),
@@ -111,7 +111,7 @@ pub async fn an_attachment_is_read_with_its_plugin(under_test: &mut impl UnderTe
     apply(&store, single(add(&plugin(1))).with(add(&next))).await;
     apply(
         &store,
-        single(Write::PutAttachment(attachment(&cluster, &plugin(1)), Expect::Absent)),
+        Write::PutAttachment(attachment(&cluster, &plugin(1)), Expect::Absent),
     )
     .await;
     let attached = store.world().await.unwrap().attachments;
@@ -121,7 +121,7 @@ pub async fn an_attachment_is_read_with_its_plugin(under_test: &mut impl UnderTe
         ..attachment(&cluster, &next)
     };
     let first = Expect::Revision(Revision::FIRST);
-    apply(&store, single(Write::PutAttachment(swapped.clone(), first))).await;
+    apply(&store, Write::PutAttachment(swapped.clone(), first)).await;
     let expected = Attachment {
         revision: Revision::FIRST.next(),
         ..swapped.clone()
@@ -138,7 +138,7 @@ pub async fn an_attachment_is_read_with_its_plugin(under_test: &mut impl UnderTe
     assert_conflict(store.apply(single(absent)).await, "plugin ");
     let detach = |revision| Write::DeleteAttachment(cluster.id, expected.name.clone(), revision);
     assert_conflict(store.apply(single(detach(Revision::FIRST))).await, "plugin ");
-    apply(&store, single(detach(expected.revision))).await;
+    apply(&store, detach(expected.revision)).await;
     assert_eq!(store.world().await.unwrap().attachments, []);
 }
 
@@ -162,7 +162,7 @@ pub async fn an_attached_plugin_cannot_be_deleted(under_test: &mut impl UnderTes
     let attach = Write::PutAttachment(attachment(&cluster, &plugin(2)), Expect::Absent);
     assert_conflict(store.apply(single(attach)).await, "plugin ");
     // Deleting a cluster detaches its plugins.
-    apply(&store, single(Write::DeleteCluster(cluster.id, Revision::FIRST))).await;
+    apply(&store, Write::DeleteCluster(cluster.id, Revision::FIRST)).await;
     assert_eq!(store.world().await.unwrap().attachments, []);
     delete(1).await.unwrap();
 }
@@ -181,7 +181,7 @@ pub async fn the_number_of_plugins_per_cluster_is_limited(under_test: &mut impl 
         Limit::PluginsOfCluster,
     );
     let swap = Write::PutAttachment(attachment(&cluster, &plugin(1)), Expect::Revision(Revision::FIRST));
-    apply(&store, single(swap)).await;
+    apply(&store, swap).await;
     assert!(
         store
             .world()
@@ -196,8 +196,8 @@ pub async fn the_number_of_plugins_per_cluster_is_limited(under_test: &mut impl 
 pub async fn deleting_a_tenant_deletes_its_plugins(under_test: &mut impl UnderTest) {
     let store = under_test.store();
     apply_base(&store).await;
-    apply(&store, single(add(&plugin(1)))).await;
-    apply(&store, single(Write::DeleteTenant(tenant(1).id, Revision::FIRST))).await;
+    apply(&store, add(&plugin(1))).await;
+    apply(&store, Write::DeleteTenant(tenant(1).id, Revision::FIRST)).await;
     assert_eq!(store.plugins(tenant(1).id, None, &all()).await.unwrap(), []);
     assert_eq!(store.module(plugin(1).id).await.unwrap(), None);
 }
@@ -209,7 +209,7 @@ pub async fn a_cluster_keeps_its_newest_log_lines_and_apart_from_them_its_newest
     let store = under_test.store();
     apply_base(&store).await;
     let (own, unknown) = (cluster(7), cluster(8).id);
-    apply(&store, single(Write::PutCluster(own.clone(), Expect::Absent))).await;
+    apply(&store, Write::PutCluster(own.clone(), Expect::Absent)).await;
     let lines = |level: &str, numbers: std::ops::Range<u32>| {
         let line = |number: u32| PluginLogLine {
             id: LineId::new(number.into()),
@@ -238,6 +238,6 @@ pub async fn a_cluster_keeps_its_newest_log_lines_and_apart_from_them_its_newest
     kept.reverse();
     assert_eq!(store.plugin_log(own.id, &page).await.unwrap(), kept);
     assert_eq!(store.plugin_log(unknown, &page).await.unwrap(), []);
-    apply(&store, single(Write::DeleteCluster(own.id, Revision::FIRST))).await;
+    apply(&store, Write::DeleteCluster(own.id, Revision::FIRST)).await;
     assert_eq!(store.plugin_log(own.id, &page).await.unwrap(), []);
 }

@@ -35,7 +35,7 @@ pub async fn a_row_is_completed_by_its_id(under_test: &mut impl UnderTest) {
         ended_at: None,
         ..failover(2)
     };
-    apply(&store, single(Write::PutFailover(lost.clone()))).await;
+    apply(&store, Write::PutFailover(lost.clone())).await;
     assert_eq!(store.failovers(&all()).await.unwrap(), [lost, won]);
 }
 
@@ -43,9 +43,9 @@ pub async fn a_row_is_completed_by_its_id(under_test: &mut impl UnderTest) {
 pub async fn a_revoked_key_keeps_the_time_of_its_first_revocation(under_test: &mut impl UnderTest) {
     let store = under_test.store();
     apply_base(&store).await;
-    apply(&store, single(Write::PutApiKey(api_key(1), Expect::Absent))).await;
+    apply(&store, Write::PutApiKey(api_key(1), Expect::Absent)).await;
     for revoked_at in [at(40), at(41)] {
-        apply(&store, single(Write::RevokeApiKey(api_key(1).id, revoked_at))).await;
+        apply(&store, Write::RevokeApiKey(api_key(1).id, revoked_at)).await;
         let revoked = ApiKey {
             revoked_at: Some(at(40)),
             ..api_key(1)
@@ -117,7 +117,7 @@ async fn records_are_read_back(store: &std::sync::Arc<dyn crate::Store>) {
             state,
             ..finished_operation(number, at(7))
         };
-        apply(store, single(Write::PutOperation(operation.clone(), Expect::Absent))).await;
+        apply(store, Write::PutOperation(operation.clone(), Expect::Absent)).await;
         assert_eq!(store.operation(operation.id).await.unwrap(), Some(operation));
     }
     let roles = [Role::Owner, Role::Admin, Role::Operator, Role::Viewer, Role::Metrics];
@@ -128,7 +128,7 @@ async fn records_are_read_back(store: &std::sync::Arc<dyn crate::Store>) {
             expires_at: None,
             ..api_key(number)
         };
-        apply(store, single(Write::PutApiKey(key.clone(), Expect::Absent))).await;
+        apply(store, Write::PutApiKey(key.clone(), Expect::Absent)).await;
         assert_eq!(store.api_key(key.id).await.unwrap(), Some(key));
     }
     let bare = Event {
@@ -157,11 +157,7 @@ pub async fn the_time_of_crossed_slots_is_set_without_a_new_revision(under_test:
     let generation = store.world().await.unwrap().generation;
     let set = single(Write::PutSlotsCrossed(read.id, at(50))).with(Write::PutSlotsCrossed(cluster(9).id, at(50)));
     assert_eq!(apply(&store, set).await, generation);
-    apply(
-        &store,
-        single(Write::PutCluster(read.clone(), Expect::Revision(read.revision))),
-    )
-    .await;
+    apply(&store, Write::PutCluster(read.clone(), Expect::Revision(read.revision))).await;
     assert_eq!(store.world().await.unwrap().clusters[0].slots_crossed_at, Some(at(50)));
 }
 
@@ -172,7 +168,7 @@ pub async fn the_port_of_a_cluster_never_changes(under_test: &mut impl UnderTest
     let port = cluster.port.take();
     apply(
         &store,
-        single(Write::PutCluster(cluster.clone(), Expect::Revision(cluster.revision))),
+        Write::PutCluster(cluster.clone(), Expect::Revision(cluster.revision)),
     )
     .await;
     assert_eq!(store.world().await.unwrap().clusters[0].port, port);

@@ -35,7 +35,8 @@ pub(super) fn all() -> Page {
     }
 }
 
-pub(super) fn tenant(number: u64) -> Tenant {
+/// Creates a tenant with its own id, number and name.
+pub fn tenant(number: u64) -> Tenant {
     Tenant {
         id: TenantKey::new(number.into()),
         number: TenantId::new(number),
@@ -546,9 +547,9 @@ pub(super) fn single(write: Write) -> Change {
 }
 
 /// Checks that the world in memory follows the database.
-pub(super) async fn apply(store: &Arc<dyn Store>, change: Change) -> u64 {
+pub(super) async fn apply(store: &Arc<dyn Store>, change: impl Into<Change>) -> u64 {
     store.world().await.unwrap();
-    let generation = store.apply(change).await.unwrap();
+    let generation = store.apply(change.into()).await.unwrap();
     assert_eq!(store.world().await.unwrap(), store.read_world().await.unwrap());
     generation
 }

@@ -14,7 +14,7 @@ pub async fn a_removal_outlives_its_cluster(under_test: &mut impl UnderTest) {
     assert_eq!(store.world().await.unwrap().removals, [removal(1)]);
     assert_conflict(store.apply(single(Write::AddRemoval(removal(1)))).await, "removal of ");
     for _ in 0..2 {
-        apply(&store, single(Write::DeleteRemoval(removal(1).stream))).await;
+        apply(&store, Write::DeleteRemoval(removal(1).stream)).await;
         assert_eq!(store.world().await.unwrap().removals, []);
     }
 }
@@ -25,7 +25,7 @@ pub async fn a_failure_keeps_the_list_of_snapshots(under_test: &mut impl UnderTe
     let cluster = apply_cluster(&store).await;
     let (shard, other) = (shard(&cluster, 1), shard(&cluster, 2));
     let reported = saved(&shard, &[snapshot(3)]);
-    apply(&store, single(Write::PutSaved(reported.clone(), vec![snapshot(3)]))).await;
+    apply(&store, Write::PutSaved(reported.clone(), vec![snapshot(3)])).await;
     for failure in [None, Some(failure())] {
         let change = single(Write::PutSavedFailure(shard.stream, failure.clone()))
             .with(Write::PutSavedFailure(other.stream, failure.clone()));
@@ -39,7 +39,7 @@ pub async fn a_failure_keeps_the_list_of_snapshots(under_test: &mut impl UnderTe
         assert_eq!((saved[1].newest, &saved[1].failure), (None, &failure));
         assert_eq!(store.snapshots(cluster.id, &all()).await.unwrap().len(), 1);
     }
-    apply(&store, single(Write::DeleteCluster(cluster.id, Revision::FIRST))).await;
+    apply(&store, Write::DeleteCluster(cluster.id, Revision::FIRST)).await;
     let late = Write::PutSavedFailure(shard.stream, None);
     assert_conflict(store.apply(single(late)).await, "snapshots of stream-");
 }
@@ -66,7 +66,7 @@ pub async fn snapshots_are_deleted_with_their_cluster_and_refused_afterwards(und
         single(Write::PutSaved(saved(&shard, &snapshots), snapshots))
     };
     apply(&store, reported()).await;
-    apply(&store, single(Write::DeleteCluster(cluster.id, Revision::FIRST))).await;
+    apply(&store, Write::DeleteCluster(cluster.id, Revision::FIRST)).await;
     assert_eq!(store.world().await.unwrap().saved, []);
     assert_eq!(store.snapshots(cluster.id, &all()).await.unwrap(), []);
     assert_conflict(store.apply(reported()).await, "snapshots of stream-");
@@ -93,7 +93,7 @@ pub async fn a_list_of_snapshots_replaces_the_previous_one(under_test: &mut impl
         ],
     };
     apply(&store, first).await;
-    apply(&store, single(reported(0, &[5, 9]))).await;
+    apply(&store, reported(0, &[5, 9])).await;
     let listed = store.snapshots(cluster.id, &all()).await.unwrap();
     let short = |row: &ListedSnapshot| (row.shard.clone(), row.snapshot.clone());
     let expected = [("0001", 9), ("0002", 6), ("0001", 5), ("0002", 4)];

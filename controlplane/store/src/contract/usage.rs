@@ -58,7 +58,7 @@ pub async fn a_total_counts_once_however_often_it_arrives(under_test: &mut impl 
     let repeated = [5, 9, 9, 7].map(|requests| total(u64::MAX, 1, 3, requests));
     let others = [total(2, 1, 3, 10), total(2, 2, 3, 100), total(2, 2, 4, 1 << 40)];
     for write in repeated.into_iter().chain(others) {
-        apply(&store, single(write)).await;
+        apply(&store, write).await;
     }
     let expected = UsageSum {
         tenant: (shop.tenant, tenant(1).name),
@@ -154,6 +154,6 @@ pub async fn usage_outlives_its_cluster_and_tenant_until_it_is_forgotten(under_t
     store.forget_usage(Hour::new(4)).await.unwrap();
     assert_eq!(requests(&store, everything()).await, [(0, 7)]);
     store.forget_usage(Hour::new(u32::MAX)).await.unwrap();
-    apply(&store, single(total(1, 1, 5, 1))).await;
+    apply(&store, total(1, 1, 5, 1)).await;
     assert_eq!(requests(&store, everything()).await, [], "its owner is forgotten, too");
 }

@@ -26,7 +26,7 @@ pub async fn all_data_survives_a_restart(under_test: &mut impl UnderTest) {
         .with(Write::PutFailover(failover(1)))
         .with(Write::Remember(remembered(1)));
     apply(&store, change).await;
-    apply(&store, single(Write::RenewNode(node(1).id, at(99)))).await;
+    apply(&store, Write::RenewNode(node(1).id, at(99))).await;
     let before = store.world().await.unwrap();
     drop(store);
     under_test.restart().await;
