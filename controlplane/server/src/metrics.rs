@@ -100,85 +100,76 @@ pub struct Metrics {
 impl Metrics {
     /// Creates the metrics and adds them to a registry.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
+        let counters = |name: &str, help: &str, labels: &[&str]| {
+            registered(registry, IntCounterVec::new(Opts::new(name, help), labels)?)
+        };
+        let gauge = |name: &str, help: &str| registered(registry, IntGauge::new(name, help)?);
+        let by_state =
+            |name: &str, help: &str| registered(registry, IntGaugeVec::new(Opts::new(name, help), &["state"])?);
+        let histograms = |name: &str, help: &str, buckets: &[f64], labels: &[&str]| {
+            let options = HistogramOpts::new(name, help).buckets(buckets.to_vec());
+            registered(registry, HistogramVec::new(options, labels)?)
+        };
         // `ops/docs/reference/metrics.md` describes the same metrics for operators.
         let metrics = Self {
-            requests: IntCounterVec::new(
-                Opts::new(
-                    "tenure_control_http_requests_total",
-                    "Answered requests to the REST API.",
-                ),
+            requests: counters(
+                "tenure_control_http_requests_total",
+                "Answered requests to the REST API.",
                 &["route", "method", "status"],
             )?,
-            request_seconds: HistogramVec::new(
-                HistogramOpts::new(
-                    "tenure_control_http_request_seconds",
-                    "Duration of requests to the REST API. Some are asked to wait for the end of an operation.",
-                )
-                .buckets(REQUEST_SECONDS.to_vec()),
+            request_seconds: histograms(
+                "tenure_control_http_request_seconds",
+                "Duration of requests to the REST API. Some are asked to wait for the end of an operation.",
+                &REQUEST_SECONDS,
                 &["route"],
             )?,
-            sessions: IntGauge::new("tenure_control_sessions", "Open sessions of data nodes.")?,
-            reconcile_seconds: HistogramVec::new(
-                HistogramOpts::new(
-                    "tenure_control_reconcile_seconds",
-                    "Duration of the parts of a reconciler pass.",
-                )
-                .buckets(RECONCILE_SECONDS.to_vec()),
+            sessions: gauge("tenure_control_sessions", "Open sessions of data nodes.")?,
+            reconcile_seconds: histograms(
+                "tenure_control_reconcile_seconds",
+                "Duration of the parts of a reconciler pass.",
+                &RECONCILE_SECONDS,
                 &["reconciler"],
             )?,
-            reconcile_failures: IntCounterVec::new(
-                Opts::new(
-                    "tenure_control_reconcile_failures_total",
-                    "Reconciler passes that failed in this part because the database did not answer.",
-                ),
+            reconcile_failures: counters(
+                "tenure_control_reconcile_failures_total",
+                "Reconciler passes that failed in this part because the database did not answer.",
                 &["reconciler"],
             )?,
-            failovers: IntCounterVec::new(
-                Opts::new(
-                    "tenure_control_failovers_total",
-                    "Failover attempts of the control plane. Unknown outcomes are counted again once known.",
-                ),
+            failovers: counters(
+                "tenure_control_failovers_total",
+                "Failover attempts of the control plane. Unknown outcomes are counted again once known.",
                 &["outcome"],
             )?,
-            generation: IntGauge::new(
+            generation: gauge(
                 "tenure_control_generation",
                 "Generation of the desired state of data nodes. It grows with every change.",
             )?,
-            clusters: IntGaugeVec::new(Opts::new("tenure_control_clusters", "Clusters by state."), &["state"])?,
-            nodes: IntGaugeVec::new(
-                Opts::new(
-                    "tenure_control_nodes",
-                    "Registered data nodes: alive if they reported within their lease, otherwise silent.",
-                ),
-                &["state"],
+            clusters: by_state("tenure_control_clusters", "Clusters by state.")?,
+            nodes: by_state(
+                "tenure_control_nodes",
+                "Registered data nodes: alive if they reported within their lease, otherwise silent.",
             )?,
-            operations: IntGaugeVec::new(
-                Opts::new("tenure_control_operations", "Unfinished operations."),
-                &["state"],
-            )?,
-            snapshotters: IntGauge::new(
+            operations: by_state("tenure_control_operations", "Unfinished operations.")?,
+            snapshotters: gauge(
                 "tenure_control_snapshotters",
                 "Snapshotters that reported within the last 10 seconds. One of them is active.",
             )?,
-            snapshots_failing: IntGauge::new(
+            snapshots_failing: gauge(
                 "tenure_control_snapshots_failing",
                 "Shards for which the snapshotter reports a failure.",
             )?,
-            moves: IntGauge::new("tenure_control_moves", "Replicas that are moving to another node.")?,
-            leads: IntGauge::new(
+            moves: gauge("tenure_control_moves", "Replicas that are moving to another node.")?,
+            leads: gauge(
                 "tenure_control_leads",
                 "Whether this control plane holds the lease to reconcile.",
             )?,
-            behind: IntGauge::new(
+            behind: gauge(
                 "tenure_control_database_behind",
                 "Whether the database is an older copy, or is being recovered.",
             )?,
             seen: Arc::default(),
         };
         metrics.create_series();
-        for collector in metrics.collectors() {
-            registry.register(collector)?;
-        }
         ByName::register(registry, &metrics.seen)?;
         Ok(metrics)
     }
@@ -193,26 +184,6 @@ impl Metrics {
             let _ = self.failovers.get_metric_with_label_values(&[label]);
         }
         self.set_gauges(&World::default(), 0, 0);
-    }
-
-    fn collectors(&self) -> [Box<dyn Collector>; 15] {
-        [
-            Box::new(self.requests.clone()),
-            Box::new(self.request_seconds.clone()),
-            Box::new(self.sessions.clone()),
-            Box::new(self.leads.clone()),
-            Box::new(self.behind.clone()),
-            Box::new(self.reconcile_seconds.clone()),
-            Box::new(self.reconcile_failures.clone()),
-            Box::new(self.failovers.clone()),
-            Box::new(self.generation.clone()),
-            Box::new(self.clusters.clone()),
-            Box::new(self.nodes.clone()),
-            Box::new(self.operations.clone()),
-            Box::new(self.snapshotters.clone()),
-            Box::new(self.snapshots_failing.clone()),
-            Box::new(self.moves.clone()),
-        ]
     }
 
     /// Counts an answered request. `route` is a template, and `None` for an unknown path.
@@ -310,6 +281,12 @@ impl Drop for SessionGuard {
     }
 }
 
+/// Adds a metric to a registry, and returns it.
+fn registered<M: Collector + Clone + 'static>(registry: &Registry, metric: M) -> Result<M, prometheus::Error> {
+    registry.register(Box::new(metric.clone()))?;
+    Ok(metric)
+}
+
 fn gauge_value(count: u64) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
@@ -343,9 +320,11 @@ mod tests {
         let (world, observed) = (crate::testing::world(), crate::testing::observed());
         metrics.update_state(&View::of(&world, &observed, &crate::Options::default()), true);
         let families = registry.gather();
+        // The number of metrics that are fields of `Metrics`.
+        let own = 15;
         assert_eq!(
             families.len(),
-            metrics.collectors().len() + by_name::FAMILIES.len() - 1,
+            own + by_name::FAMILIES.len() - 1,
             "a family without series is left out: the cluster has no TLS, and so no certificate"
         );
         for family in families {
