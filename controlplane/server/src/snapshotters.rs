@@ -146,7 +146,6 @@ fn change_for(world: &World, reported: StreamReport) -> Option<Write> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::store::Fate;
     use crate::testing::{TestDatabase, failure, removal, stream};
     use tenure_types::NodeId;
     use tokio::sync::watch;
@@ -367,12 +366,7 @@ mod tests {
             |write| matches!(write, Write::PutSnapshotter(_)),
         ];
         for fails in writes {
-            database
-                .faulty
-                .intercept(move |change| match change.writes.iter().any(fails) {
-                    true => Fate::Fail,
-                    false => Fate::Apply,
-                });
+            database.faulty.fail_if(move |change| change.writes.iter().any(fails));
             let reported = vec![reported(stream(1).to_bits(), false)];
             let refused = database.exchange(1, reported).await.unwrap_err();
             assert_eq!(refused.code(), Code::Unavailable);

@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tenure_control_model::{
-    self as model, Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Gateway, GatewayNode, Moments,
-    Node, NodePolicy, NodeReport, Operation, PluginId, PluginVersion, PortRange, Removal, Replica, ReplicaSeen,
-    ReplicaState, Revision, SavedPoint, SavedStream, Shard, ShardId, SlotRange, SnapshotFailure, Snapshotter, Standing,
-    StreamSeen, Tenant, TenantKey, World,
+    self as model, Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Event, Gateway, GatewayNode,
+    Moments, Node, NodePolicy, NodeReport, Operation, PluginId, PluginVersion, PortRange, Refusal, Removal, Replica,
+    ReplicaSeen, ReplicaState, Revision, SavedPoint, SavedStream, Shard, ShardId, SlotRange, SnapshotFailure,
+    Snapshotter, Standing, StreamSeen, Tenant, TenantKey, World,
 };
-use tenure_log::{ManualClock, MemoryLog, MemoryOptions};
+use tenure_log::{GroupStatus, LogStatus, ManualClock, MemoryLog, MemoryOptions};
 use tenure_plugin_abi::Manifest;
 use tenure_types::{
     BootTime, ClusterSpec, Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId, WallTime,
 };
 
-pub(crate) use self::database::{TestDatabase, rows};
+pub(crate) use self::database::{TestDatabase, rows, shared};
 pub(crate) use self::stream::create_stream;
 use crate::observed::{Observed, since};
 use crate::operations::WORKFLOWS;
@@ -71,6 +71,12 @@ static AUTHORITIES: LazyLock<World> = LazyLock::new(|| {
     world.apply(&crate::first_authorities(None, None, before(1_000_000)).unwrap());
     world
 });
+
+/// Page that is large enough for all rows of a test.
+pub(crate) const ALL_ROWS: tenure_control_store::Page = tenure_control_store::Page {
+    after: None,
+    rows_max: 1000,
+};
 
 /// Returns a caller with the certificate of a node.
 pub(crate) fn peer(role: tenure_types::NodeRole, number: u64) -> crate::node_port::Peer {
@@ -246,24 +252,29 @@ pub(crate) fn installed() -> View {
             .extend(identity.map(|row| model::Write::PutIdentity(row, model::Expect::Absent)));
     }
     world.apply(&change);
-    let group = tenure_log::GroupStatus {
-        group: stream(1).group(),
-        leader: Some(NodeId::new(1)),
+    let log = Some(log_status(Some(NodeId::new(1))));
+    let mut options = Options::default();
+    options.clients.host = Some("redis.example.com".to_owned());
+    View::of(&world, &Observed { log, ..observed() }, &options)
+}
+
+/// Returns the status of a log with one group on the nodes 1, 2 and 3.
+pub(crate) fn log_status(leader: Option<NodeId>) -> LogStatus {
+    let groups = vec![GroupStatus {
+        group: GroupId::new(0),
+        leader,
         voters: [1, 2, 3].map(NodeId::new).to_vec(),
-        committed: 1,
+        committed: 42,
         silent: Vec::new(),
         full: Vec::new(),
         behind: Vec::new(),
         round_trips: [].into(),
-    };
-    let log = Some(tenure_log::LogStatus {
-        groups: vec![group],
+    }];
+    LogStatus {
+        groups,
         members: Vec::new(),
         newest_member: None,
-    });
-    let mut options = Options::default();
-    options.clients.host = Some("redis.example.com".to_owned());
-    View::of(&world, &Observed { log, ..observed() }, &options)
+    }
 }
 
 /// Changes the row of a process.
@@ -286,6 +297,14 @@ pub(crate) fn operation(workflow: &impl Workflow) -> Operation {
 pub(crate) fn drive(view: &View) -> Vec<Change> {
     let log = MemoryLog::new(Arc::new(ManualClock::new()), MemoryOptions::default());
     Driver::new(WORKFLOWS, Arc::new(log), Arc::default()).plan(view)
+}
+
+/// Returns the events of changes that each add one event and do nothing else.
+pub(crate) fn events_in(changes: Vec<Change>) -> impl Iterator<Item = Event> {
+    changes.into_iter().map(|change| match &change.writes[..] {
+        [model::Write::AddEvent(event)] => event.clone(),
+        other => panic!("{other:?}"),
+    })
 }
 
 /// Returns the removal of a deleted cluster's stream, due for a second.
@@ -412,7 +431,7 @@ pub(crate) fn attachment(name: &str, number: u8) -> Attachment {
     }
 }
 
-fn node(id: u64) -> Node {
+pub(crate) fn node(id: u64) -> Node {
     let first = 7000 + u16::try_from(id * 100).unwrap();
     Node {
         id: NodeId::new(id),
@@ -446,6 +465,17 @@ pub(crate) fn report(node: u64, replicas: Vec<ReplicaSeen>) -> NodeReport {
         applied_generation: 7,
         forwarded_clients: 0,
         loads: Vec::new().into(),
+    }
+}
+
+/// Returns the refusal of a node to start a shard of `shop`, or to apply its settings.
+pub(crate) fn refusal(stream: Option<StreamId>, reason: &str) -> Refusal {
+    Refusal {
+        stream,
+        tenant: TenantId::new(1),
+        cluster: "shop".to_owned(),
+        reason: reason.to_owned(),
+        plugin: None,
     }
 }
 

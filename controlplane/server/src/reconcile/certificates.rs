@@ -86,11 +86,6 @@ mod tests {
     use crate::options::Options;
     use crate::testing::{SHOP, observed, world};
 
-    /// Plans after a change of the desired state.
-    fn plan(certificates: &mut Certificates, view: View) -> Vec<Change> {
-        certificates.plan(&view)
-    }
-
     #[test]
     fn a_certificate_is_renewed_before_it_expires_even_if_nothing_changes() {
         let mut certificates = Certificates::default();
@@ -112,7 +107,7 @@ mod tests {
         let (mut world, observed, mut options) = (world(), observed(), Options::default());
         world.clusters[SHOP].spec.tls = true;
         let mut issue = |options: &Options| {
-            let mut plans = plan(&mut certificates, View::of(&world, &observed, options));
+            let mut plans = certificates.plan(&View::of(&world, &observed, options));
             let write = plans.pop().and_then(|mut plan| plan.writes.pop());
             let Some(Write::PutCluster(cluster, _)) = write else {
                 return false;
@@ -137,20 +132,20 @@ mod tests {
         let mut certificates = Certificates::default();
         let (mut world, observed, options) = (world(), observed(), Options::default());
         assert!(
-            plan(&mut certificates, View::of(&world, &observed, &options)).is_empty(),
+            certificates.plan(&View::of(&world, &observed, &options)).is_empty(),
             "it has no TLS"
         );
         world.clusters[SHOP].spec.tls = true;
-        let mut plans = plan(&mut certificates, View::of(&world, &observed, &options));
+        let mut plans = certificates.plan(&View::of(&world, &observed, &options));
         let Some(Write::PutCluster(cluster, _)) = plans.remove(0).writes.pop() else {
             panic!("no cluster was put");
         };
         world.clusters[SHOP] = cluster;
         assert!(
-            plan(&mut certificates, View::of(&world, &observed, &options)).is_empty(),
+            certificates.plan(&View::of(&world, &observed, &options)).is_empty(),
             "it has one"
         );
         world.nodes[0].host = "10.0.0.1".parse().unwrap();
-        assert_eq!(plan(&mut certificates, View::of(&world, &observed, &options)).len(), 1);
+        assert_eq!(certificates.plan(&View::of(&world, &observed, &options)).len(), 1);
     }
 }

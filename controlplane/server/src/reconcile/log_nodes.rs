@@ -86,39 +86,21 @@ impl LogNodes {
 
 #[cfg(test)]
 mod tests {
-    use tenure_log::GroupStatus;
-
     use super::*;
     use crate::options::Options;
-    use crate::testing::{observed, world};
+    use crate::testing::{events_in, log_status, observed, world};
 
     #[test]
     fn a_lasting_problem_causes_an_event_when_it_is_confirmed_and_when_it_ends() {
         let (world, mut observed, options) = (world(), observed(), Options::default());
         let mut log_nodes = LogNodes::default();
         let mut events = |seconds: u64, leader: Option<u64>, silent: &[u64]| {
-            let group = GroupStatus {
-                group: GroupId::new(0),
-                leader: leader.map(NodeId::new),
-                voters: [1, 2, 3].map(NodeId::new).to_vec(),
-                committed: 1,
-                silent: silent.iter().copied().map(NodeId::new).collect(),
-                full: Vec::new(),
-                behind: Vec::new(),
-                round_trips: [].into(),
-            };
-            observed.log = Some(LogStatus {
-                groups: vec![group],
-                members: Vec::new(),
-                newest_member: None,
-            });
+            let mut log = log_status(leader.map(NodeId::new));
+            log.groups[0].silent = silent.iter().copied().map(NodeId::new).collect();
+            observed.log = Some(log);
             let mut view = View::of(&world, &observed, &options);
             view.boot = BootTime::from_nanos(seconds * 1_000_000_000);
-            let kind = |change: Change| match change.writes.into_iter().next() {
-                Some(Write::AddEvent(event)) => event.kind,
-                other => panic!("{other:?}"),
-            };
-            log_nodes.plan(&view).into_iter().map(kind).collect::<Vec<_>>()
+            Vec::from_iter(events_in(log_nodes.plan(&view)).map(|event| event.kind))
         };
         assert!(events(10, None, &[]).is_empty(), "an election");
         assert!(events(12, Some(1), &[3]).is_empty());

@@ -90,7 +90,7 @@ impl Presence {
 mod tests {
     use super::*;
     use crate::options::Options;
-    use crate::testing::{before, observed, world};
+    use crate::testing::{before, events_in, observed, world};
 
     #[test]
     fn the_silence_of_a_node_counts_only_while_this_process_watches() {
@@ -144,13 +144,7 @@ mod tests {
         world.nodes[2].seen_at = before(60_000);
         let mut messages = |world: &_| {
             let changes = presence.plan(&View::of(world, &observed, &options));
-            let event = |change: &Change| {
-                let Write::AddEvent(event) = &change.writes[0] else {
-                    panic!("{change:?}");
-                };
-                event.message.clone()
-            };
-            changes.iter().map(event).collect::<Vec<_>>()
+            events_in(changes).map(|event| event.message).collect::<Vec<_>>()
         };
         assert!(messages(&world).is_empty(), "it was silent at the start");
         world.nodes[0].seen_at = before(3001);

@@ -172,6 +172,15 @@ mod tests {
         (world, observed)
     }
 
+    /// Returns a world with one shard, whose only replica is on a silent node.
+    fn only_replica_lost() -> World {
+        let mut world = world();
+        world.replicas = vec![replica_of(1, 1)].into();
+        world.shards.truncate(1);
+        world.nodes[0].seen_at = before(10_001);
+        world
+    }
+
     #[test]
     fn a_lost_replica_is_replaced_once_a_restart_would_have_been_faster() {
         let (world, observed) = follower_lost(300_000);
@@ -201,12 +210,7 @@ mod tests {
 
     #[test]
     fn a_shard_without_a_live_replica_is_rescued_soon_unless_its_owner_is_in_contact_with_the_log() {
-        let (mut world, mut observed) = (world(), observed());
-        world
-            .replicas
-            .retain(|replica| replica.node == NodeId::new(1) && replica.shard.get() == 1);
-        world.shards.truncate(1);
-        world.nodes[0].seen_at = before(10_001);
+        let (world, mut observed) = (only_replica_lost(), observed());
         assert_eq!(moves(&world, &observed), [], "the log is in contact with the owner");
         observed.streams.get_mut(&stream(1)).unwrap().silent = Duration::from_millis(1400);
         let rescued = moves(&world, &observed);
@@ -225,12 +229,7 @@ mod tests {
 
     #[test]
     fn a_shard_of_an_upgraded_owner_moves_only_to_upgraded_nodes() {
-        let (mut world, mut observed) = (world(), observed());
-        world
-            .replicas
-            .retain(|replica| replica.node == NodeId::new(1) && replica.shard.get() == 1);
-        world.shards.truncate(1);
-        world.nodes[0].seen_at = before(10_001);
+        let (mut world, mut observed) = (only_replica_lost(), observed());
         world.nodes[0].engine_version = 2;
         observed.streams.get_mut(&stream(1)).unwrap().silent = Duration::from_millis(1400);
         assert_eq!(moves(&world, &observed), []);

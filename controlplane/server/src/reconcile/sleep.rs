@@ -76,12 +76,11 @@ fn needed_bytes(view: &View, shard: &Shard) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use tenure_control_model::{Refusal, World, Write};
-    use tenure_types::TenantId;
+    use tenure_control_model::{World, Write};
 
     use super::*;
     use crate::Options;
-    use crate::testing::{asleep, stream};
+    use crate::testing::{asleep, refusal, stream};
 
     #[test]
     fn a_replica_that_has_no_room_to_wake_moves_to_a_node_that_has() {
@@ -107,13 +106,9 @@ mod tests {
         world.reports[0].replicas[0].standing = Standing::Primary;
         assert_eq!(moved(&world), [], "one of them fits");
         world.reports[0].replicas[1].standing = Standing::Loading;
-        world.reports[0].refusals.push(Refusal {
-            stream: Some(stream(2)),
-            tenant: TenantId::new(1),
-            cluster: "shop".to_owned(),
-            reason: "waiting for memory".to_owned(),
-            plugin: None,
-        });
+        world.reports[0]
+            .refusals
+            .push(refusal(Some(stream(2)), "waiting for memory"));
         assert_eq!(moved(&world), [(world.shards[1].id, 3)]);
         world.nodes[2].memory_bytes = 3 << 20;
         assert_eq!(moved(&world), [], "no node has room");

@@ -124,7 +124,7 @@ impl Snapshots {
 mod tests {
     use super::*;
     use crate::options::Options;
-    use crate::testing::{SHOP, before, failure, observed, saved, world};
+    use crate::testing::{SHOP, before, events_in, failure, observed, saved, world};
     use tenure_control_model::{Moments, Origin, World};
 
     fn plans(world: &World) -> Vec<Change> {
@@ -158,11 +158,7 @@ mod tests {
         let mut snapshots = Snapshots::default();
         let mut event_kinds = |world: &World| {
             let changes = snapshots.plan(&View::of(world, &observed, &options));
-            let kind = |change: &Change| match &change.writes[..] {
-                [Write::AddEvent(event)] => event.kind.clone(),
-                _ => panic!("{change:?}"),
-            };
-            changes.iter().map(kind).collect::<Vec<_>>()
+            events_in(changes).map(|event| event.kind).collect::<Vec<_>>()
         };
         let nothing: [&str; 0] = [];
         assert_eq!(event_kinds(&world), nothing);

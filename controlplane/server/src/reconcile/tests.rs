@@ -9,14 +9,14 @@ use tenure_control_model::{
     Beginning, Change, Expect, FailoverAttempt, FailoverOutcome, Node, Operation, OperationState, Origin, Snapshotter,
     Standing, World, Write,
 };
-use tenure_control_store::{Page, SqliteStore, Store, StoreError};
+use tenure_control_store::{SqliteStore, Store, StoreError};
 use tenure_log::{
     Append, Appended, Create, CreateRefused, Delete, DescribeAnswer, DiskReport, Fence, FenceRefused, Granted, Log,
     LogStatus, ManualClock, MemoryLog, MemoryOptions, NotHeld, Release, Released, Renew, RenewAnswer, Reply, Tailing,
     Trim, TrimRefused, Trimmed, Unknown, Unsettled,
 };
 use tenure_types::{Clock, Lsn, StreamId, WallTime};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 use super::Reconcilers;
 use crate::observe::observe_once;
@@ -26,9 +26,9 @@ use crate::operations::delete_cluster::DeleteCluster;
 use crate::operations::verify_log::VerifyLog;
 use crate::options::Options;
 use crate::shared::Shared;
-use crate::testing::store::{Fate, FaultyStore};
+use crate::testing::store::FaultyStore;
 use crate::testing::{
-    FakePluginCheck, L, create_stream, operation, owner, report, rows, saved, seen, snapshotter, stream, world,
+    ALL_ROWS, L, create_stream, operation, owner, report, rows, saved, seen, shared, snapshotter, stream, world,
 };
 use crate::workflow::Workflow;
 
@@ -50,7 +50,7 @@ impl Log for RecordingLog {
         let (store, seen) = (Arc::clone(&self.store), Arc::clone(&self.at_fences));
         let answer = self.log.fence(fence);
         Box::pin(async move {
-            let attempts = store.failovers(&page()).await.unwrap();
+            let attempts = store.failovers(&ALL_ROWS).await.unwrap();
             seen.lock().unwrap().extend(attempts);
             answer.await
         })
@@ -110,13 +110,6 @@ impl Log for RecordingLog {
     }
 }
 
-fn page() -> Page {
-    Page {
-        after: None,
-        rows_max: 100,
-    }
-}
-
 /// The fixtures in a database, with shards owned in a log. Each stream has two records.
 struct Platform {
     store: Arc<SqliteStore>,
@@ -149,25 +142,8 @@ impl Platform {
         let (observed_sender, observed) = watch::channel(Arc::new(Observed::default()));
         let faulty_store = Arc::new(FaultyStore::new(store.clone()));
         let shared = Shared {
-            backups: watch::channel(crate::BackupState::default()).1,
-            process: 1,
-            own: Arc::new(crate::testing::FakeProcess),
-            store: faulty_store.clone(),
-            log,
-            clock: clock.clone(),
             observed,
-            plugin_check: Arc::new(FakePluginCheck),
-            built_in_plugins: crate::testing::built_in_plugins,
-            vocabulary: crate::testing::VOCABULARY,
-            waits: |name| name == b"BLPOP",
-            history: Arc::default(),
-            wake: Arc::new(Notify::new()),
-            supplied: watch::channel(None).1,
-            options: Arc::new(Options::default()),
-            metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
-            allocations: Arc::default(),
-            awaits_bulletin: Arc::default(),
-            stalls: Arc::default(),
+            ..shared(faulty_store.clone(), log, clock.clone())
         };
         let (world_sender, _) = watch::channel(None);
         let (engines, _) = watch::channel(None);
@@ -200,18 +176,14 @@ impl Platform {
 
     /// Runs a pass in which the first change with such a row fails.
     async fn pass_failing_at(&mut self, row: fn(&Write) -> bool) {
-        self.faulty_store
-            .intercept(move |change| match change.writes.iter().any(row) {
-                true => Fate::Fail,
-                false => Fate::Apply,
-            });
+        self.faulty_store.fail_if(move |change| change.writes.iter().any(row));
         self.try_pass().await.unwrap_err();
         self.faulty_store.stop_intercepting();
     }
 
     /// Returns the messages of all events of this kind.
     async fn event_messages(&self, kind: &str) -> Vec<String> {
-        let events = self.store.events(None, None, &page()).await.unwrap();
+        let events = self.store.events(None, None, &ALL_ROWS).await.unwrap();
         let of_kind = events.into_iter().filter(|event| event.kind == kind);
         of_kind.map(|event| event.message).collect()
     }
@@ -255,7 +227,7 @@ async fn an_attempt_is_in_sql_before_its_fence_and_its_outcome_afterwards() {
     let mut platform = Platform::new(false).await;
     platform.pass().await;
     assert!(
-        platform.store.failovers(&page()).await.unwrap().is_empty(),
+        platform.store.failovers(&ALL_ROWS).await.unwrap().is_empty(),
         "the owners are not silent"
     );
     platform.at_fences.lock().unwrap().clear();
@@ -264,18 +236,18 @@ async fn an_attempt_is_in_sql_before_its_fence_and_its_outcome_afterwards() {
     platform.pass().await;
     let at_fence = platform.at_fences.lock().unwrap().clone();
     assert_eq!(at_fence[0].outcome, FailoverOutcome::Unknown);
-    let attempts = platform.store.failovers(&page()).await.unwrap();
+    let attempts = platform.store.failovers(&ALL_ROWS).await.unwrap();
     let won: Vec<_> = attempts
         .iter()
         .filter(|attempt| matches!(attempt.outcome, FailoverOutcome::Won(_)))
         .collect();
     assert_eq!((won.len(), won[0].to), (1, owner(2, 1)), "{attempts:?}");
     assert_eq!(won[0].id, at_fence[0].id);
-    let events = platform.store.events(None, None, &page()).await.unwrap();
+    let events = platform.store.events(None, None, &ALL_ROWS).await.unwrap();
     assert!(events.iter().any(|event| event.kind == "failover"), "{events:?}");
     // The next pass sees the new owner, which is not silent.
     platform.pass().await;
-    assert_eq!(platform.store.failovers(&page()).await.unwrap().len(), attempts.len());
+    assert_eq!(platform.store.failovers(&ALL_ROWS).await.unwrap().len(), attempts.len());
 }
 
 #[tokio::test]
@@ -307,7 +279,7 @@ async fn the_outcome_of_a_failover_survives_a_write_that_fails() {
     assert!(platform.event_messages("failover").await.is_empty());
     platform.pass().await;
     assert_eq!(platform.event_messages("failover").await.len(), 1);
-    let attempts = platform.store.failovers(&page()).await.unwrap();
+    let attempts = platform.store.failovers(&ALL_ROWS).await.unwrap();
     assert!(
         attempts
             .iter()
@@ -358,7 +330,7 @@ async fn a_shard_with_an_unsettled_attempt_gets_no_second_one() {
     platform.clock.advance(L.as_duration() * 2);
     platform.report_survivors().await;
     platform.pass().await;
-    let attempts = platform.store.failovers(&page()).await.unwrap();
+    let attempts = platform.store.failovers(&ALL_ROWS).await.unwrap();
     let of_shard = attempts.iter().filter(|attempt| attempt.shard.get() == 1);
     assert_eq!(of_shard.count(), 1, "{attempts:?}");
 }

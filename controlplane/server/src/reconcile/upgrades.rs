@@ -72,7 +72,7 @@ fn event(view: &View, node: NodeId, shards: usize) -> Change {
 mod tests {
     use super::*;
     use crate::options::Options;
-    use crate::testing::{before, observed, replica_of, seen, world};
+    use crate::testing::{before, events_in, observed, replica_of, seen, world};
     use tenure_control_model::{LeftBehind, World};
 
     #[test]
@@ -166,11 +166,7 @@ mod tests {
         let mut upgrades = Upgrades::default();
         let mut messages = |world: &World| {
             let changes = upgrades.plan(&View::of(world, &observed, &options));
-            let event = |change: &Change| match &change.writes[..] {
-                [Write::AddEvent(event)] => event.message.clone(),
-                other => panic!("{other:?}"),
-            };
-            changes.iter().map(event).collect::<Vec<_>>()
+            events_in(changes).map(|event| event.message).collect::<Vec<_>>()
         };
         assert!(messages(&world).is_empty());
         world.reports[1].replicas[0] = seen(2, 1, Standing::Outdated);

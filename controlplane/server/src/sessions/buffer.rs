@@ -214,7 +214,6 @@ async fn write(store: &dyn Store, reports: &[NodeReport]) -> Result<(), StoreErr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::store::Fate;
     use crate::testing::{TestDatabase, report, seen};
     use futures::FutureExt;
     use tenure_control_model::{Expect, Standing, World};
@@ -294,7 +293,7 @@ mod tests {
     #[tokio::test]
     async fn sessions_end_if_their_reports_cannot_be_stored_and_another_control_plane_may_do_that() {
         let database = TestDatabase::new(&World::default()).await;
-        database.faulty.intercept(|_| Fate::Fail);
+        database.faulty.fail_if(|_| true);
         let row = |name: &str| tenure_control_model::ControlPlane {
             name: name.to_owned(),
             process: 1,

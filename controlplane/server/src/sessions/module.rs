@@ -97,13 +97,10 @@ mod tests {
     use tenure_control_store::{SqliteStore, Store};
     use tenure_log::{ManualClock, MemoryLog, MemoryOptions};
     use tenure_types::NodeId;
-    use tokio::sync::{Notify, watch};
     use tokio_stream::StreamExt;
 
     use super::*;
-    use crate::observed::Observed;
-    use crate::options::Options;
-    use crate::testing::{FakePluginCheck, SHOP, attachment, world};
+    use crate::testing::{SHOP, attachment, world};
 
     fn peer(node: u64) -> Peer {
         crate::testing::peer(NodeRole::Data, node)
@@ -154,29 +151,8 @@ mod tests {
             .with(Write::AddPlugin(plugin, module.to_vec()));
         store.apply(change).await.unwrap();
         let clock = Arc::new(ManualClock::new());
-        let (_, observed) = watch::channel(Arc::new(Observed::default()));
-        let shared = Shared {
-            backups: watch::channel(crate::BackupState::default()).1,
-            process: 1,
-            own: Arc::new(crate::testing::FakeProcess),
-            store,
-            log: Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default())),
-            clock,
-            observed,
-            plugin_check: Arc::new(FakePluginCheck),
-            built_in_plugins: crate::testing::built_in_plugins,
-            vocabulary: crate::testing::VOCABULARY,
-            waits: |name| name == b"BLPOP",
-            history: Arc::default(),
-            wake: Arc::new(Notify::new()),
-            supplied: watch::channel(None).1,
-            options: Arc::new(Options::default()),
-            metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
-            allocations: Arc::default(),
-            awaits_bulletin: Arc::default(),
-            stalls: Arc::default(),
-        };
-        (shared, PluginId::new(1), folder)
+        let log = Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default()));
+        (crate::testing::shared(store, log, clock), PluginId::new(1), folder)
     }
 
     #[tokio::test]

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_control_model::{Change, Expect, World, Write};
+use tenure_control_model::{Change, Expect, Table, World, Write};
 use tenure_control_store::Store;
 use tenure_control_store::contract::UnderTest;
 use tenure_control_store::testing::TestStore;
-use tenure_log::{ManualClock, MemoryLog, MemoryOptions};
+use tenure_log::{Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_types::Clock;
 use tokio::sync::{Notify, watch};
 
@@ -36,27 +36,8 @@ impl TestDatabase {
         let clock = Arc::new(ManualClock::new());
         let behind = NOW.as_unix_millis() - clock.wall().as_unix_millis();
         clock.step_wall(Duration::from_millis(behind));
-        let shared = Shared {
-            backups: watch::channel(crate::BackupState::default()).1,
-            process: 1,
-            own: Arc::new(crate::testing::FakeProcess),
-            store: faulty.clone(),
-            log: Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default())),
-            clock: clock.clone(),
-            observed: watch::channel(Arc::new(Observed::default())).1,
-            plugin_check: Arc::new(FakePluginCheck),
-            built_in_plugins: crate::testing::built_in_plugins,
-            vocabulary: crate::testing::VOCABULARY,
-            waits: |name| name == b"BLPOP",
-            history: Arc::default(),
-            wake: Arc::new(Notify::new()),
-            supplied: watch::channel(None).1,
-            options: Arc::new(Options::default()),
-            metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
-            allocations: Arc::default(),
-            awaits_bulletin: Arc::default(),
-            stalls: Arc::default(),
-        };
+        let log = Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default()));
+        let shared = shared(faulty.clone(), log, clock.clone());
         Self {
             store,
             faulty,
@@ -67,51 +48,43 @@ impl TestDatabase {
     }
 }
 
+/// Returns the dependencies of a control plane with default options, which observes nothing.
+pub(crate) fn shared(store: Arc<dyn Store>, log: Arc<dyn Log>, clock: Arc<dyn Clock>) -> Shared {
+    Shared {
+        backups: watch::channel(crate::BackupState::default()).1,
+        process: 1,
+        own: Arc::new(crate::testing::FakeProcess),
+        store,
+        log,
+        clock,
+        observed: watch::channel(Arc::new(Observed::default())).1,
+        plugin_check: Arc::new(FakePluginCheck),
+        built_in_plugins: crate::testing::built_in_plugins,
+        vocabulary: crate::testing::VOCABULARY,
+        waits: |name| name == b"BLPOP",
+        history: Arc::default(),
+        wake: Arc::new(Notify::new()),
+        supplied: watch::channel(None).1,
+        options: Arc::new(Options::default()),
+        metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
+        allocations: Arc::default(),
+        awaits_bulletin: Arc::default(),
+        stalls: Arc::default(),
+    }
+}
+
 /// Returns the change that creates all rows of `world`, without the reports of nodes.
 pub(crate) fn rows(world: &World) -> Change {
+    fn inserts<R: Clone>(table: &Table<R>, put: fn(R, Expect) -> Write) -> impl Iterator<Item = Write> {
+        table.iter().map(move |row| put(row.clone(), Expect::Absent))
+    }
     let mut writes = vec![Write::PutGateway(world.gateway.clone())];
-    writes.extend(
-        world
-            .tenants
-            .iter()
-            .cloned()
-            .map(|row| Write::PutTenant(row, Expect::Absent)),
-    );
-    writes.extend(
-        world
-            .nodes
-            .iter()
-            .cloned()
-            .map(|row| Write::PutNode(row, Expect::Absent)),
-    );
-    writes.extend(
-        world
-            .clusters
-            .iter()
-            .cloned()
-            .map(|row| Write::PutCluster(row, Expect::Absent)),
-    );
-    writes.extend(
-        world
-            .shards
-            .iter()
-            .cloned()
-            .map(|row| Write::PutShard(row, Expect::Absent)),
-    );
-    writes.extend(
-        world
-            .replicas
-            .iter()
-            .cloned()
-            .map(|row| Write::PutReplica(row, Expect::Absent)),
-    );
-    writes.extend(
-        world
-            .authorities
-            .iter()
-            .cloned()
-            .map(|row| Write::PutAuthority(row, Expect::Absent)),
-    );
+    writes.extend(inserts(&world.tenants, Write::PutTenant));
+    writes.extend(inserts(&world.nodes, Write::PutNode));
+    writes.extend(inserts(&world.clusters, Write::PutCluster));
+    writes.extend(inserts(&world.shards, Write::PutShard));
+    writes.extend(inserts(&world.replicas, Write::PutReplica));
+    writes.extend(inserts(&world.authorities, Write::PutAuthority));
     writes.extend(world.removals.iter().cloned().map(Write::AddRemoval));
     Change { writes }
 }

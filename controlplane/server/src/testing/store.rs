@@ -40,6 +40,11 @@ impl FaultyStore {
         *self.interceptor.lock().unwrap() = Some(Box::new(interceptor));
     }
 
+    /// Lets all following changes fail that meet a condition.
+    pub(crate) fn fail_if(&self, mut fails: impl FnMut(&Change) -> bool + Send + 'static) {
+        self.intercept(move |change| if fails(change) { Fate::Fail } else { Fate::Apply });
+    }
+
     /// Removes the interceptor.
     pub(crate) fn stop_intercepting(&self) {
         *self.interceptor.lock().unwrap() = None;

@@ -100,10 +100,10 @@ fn restoring(view: &View, cluster: &Cluster) -> Option<Progress> {
 mod tests {
     use super::*;
     use crate::options::Options;
-    use crate::testing::{SHOP, before, drive, failure, observed, operation, report, seen, stream, world};
+    use crate::testing::{SHOP, before, drive, failure, observed, operation, refusal, report, seen, stream, world};
     use std::time::Duration;
     use tenure_control_model::{Loading, Standing};
-    use tenure_control_model::{OperationState, Refusal, World};
+    use tenure_control_model::{OperationState, World};
 
     fn creating() -> World {
         let mut world = world();
@@ -134,13 +134,9 @@ mod tests {
             waiting_for(&world, &observed),
             (START, "data-2 has not started shard 0001 yet".to_owned())
         );
-        world.reports[1].refusals.push(Refusal {
-            stream: Some(stream(1)),
-            tenant: world.tenants[0].number,
-            cluster: "shop".to_owned(),
-            reason: "its port is in use".to_owned(),
-            plugin: None,
-        });
+        world.reports[1]
+            .refusals
+            .push(refusal(Some(stream(1)), "its port is in use"));
         let refused = "data-2 could not start shard 0001: its port is in use".to_owned();
         assert_eq!(waiting_for(&world, &observed), (START, refused));
         world.nodes[1].seen_at = before(60_000);

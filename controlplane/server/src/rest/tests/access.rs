@@ -37,8 +37,7 @@ fn only_requests_that_name_a_tenant_have_its_scope() {
 
 #[tokio::test]
 async fn every_role_may_do_what_the_table_says_and_no_more() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let other = platform.tenant("other").await;
     let demo = platform
         .world()
@@ -83,8 +82,7 @@ async fn every_role_may_do_what_the_table_says_and_no_more() {
 
 #[tokio::test]
 async fn resources_of_another_tenant_look_like_missing_ones() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let other = platform.tenant("other").await;
     let token = platform.key(Some(other), Role::Owner).await;
     let operation = platform.get("/v1/operations").await.body["items"][0]["id"].clone();

@@ -21,9 +21,8 @@ async fn every_change_has_a_row_with_its_outcome() {
     platform.post("/v1/tenants", &json!({"name": "Bad"})).await;
     platform.get("/v1/tenants").await;
     let rows = platform.get("/v1/audit-log").await;
-    let rows_seen: Vec<_> = rows.body["items"]
-        .as_array()
-        .unwrap()
+    let rows_seen: Vec<_> = rows
+        .items()
         .iter()
         .map(|row| {
             assert!(row["completed_at"].is_string() && row["key"].as_str().unwrap().starts_with("key_"));
@@ -58,7 +57,7 @@ async fn every_change_has_a_row_with_its_outcome() {
     ];
     assert_eq!(rows_seen, expected);
     let own = platform.get("/v1/audit-log?tenant=demo").await;
-    assert_eq!(own.body["items"].as_array().unwrap().len(), 2);
+    assert_eq!(own.items().len(), 2);
 }
 
 #[tokio::test]
@@ -89,9 +88,7 @@ async fn the_row_is_written_before_the_change() {
 #[tokio::test]
 async fn a_request_without_an_audit_row_changes_nothing() {
     let platform = TestPlatform::new().await;
-    platform
-        .store
-        .intercept(|change: &Change| if is_audit(change) { Fate::Fail } else { Fate::Apply });
+    platform.store.fail_if(is_audit);
     let refused = platform.post("/v1/tenants", &json!({"name": "demo"})).await;
     assert_eq!(refused.is(), (503, "database-unavailable"));
     assert_eq!(platform.world().await.tenants, []);
@@ -101,14 +98,8 @@ async fn a_request_without_an_audit_row_changes_nothing() {
 #[tokio::test]
 async fn a_change_succeeds_even_if_its_outcome_cannot_be_written() {
     let platform = TestPlatform::new().await;
-    platform.store.intercept(|change: &Change| {
-        let is_end = |write: &Write| matches!(write, Write::PutAudit(row) if row.completed_at.is_some());
-        if change.writes.iter().any(is_end) {
-            Fate::Fail
-        } else {
-            Fate::Apply
-        }
-    });
+    let is_end = |write: &Write| matches!(write, Write::PutAudit(row) if row.completed_at.is_some());
+    platform.store.fail_if(move |change| change.writes.iter().any(is_end));
     assert_eq!(platform.post("/v1/tenants", &json!({"name": "demo"})).await.status, 201);
     let row = &platform.get("/v1/audit-log").await.body["items"][0];
     assert!(row.get("completed_at").is_none() && row.get("status").is_none());

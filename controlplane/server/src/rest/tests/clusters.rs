@@ -5,21 +5,20 @@ use std::time::Duration;
 
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use tenure_control_model::{Change, ClusterState, Expect, OperationState, PortRange, ReplicaState, StepState, Write};
+use tenure_control_model::{
+    Change, ClusterId, ClusterState, Expect, OperationState, PortRange, ReplicaState, StepState, World, Write,
+};
 use tenure_control_store::{Counter, Store};
 use tenure_types::{GroupId, StreamId, TenantId};
 
-use super::platform::{PASSWORD, TestPlatform};
+use super::platform::{CLUSTERS, PASSWORD, SHOP, TestPlatform};
 use super::store::{Fate, is_audit};
+use crate::testing::ALL_ROWS;
 use crate::{Clients, Options};
-
-const CLUSTERS: &str = "/v1/tenants/demo/clusters";
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 
 #[tokio::test]
 async fn a_cluster_is_placed_at_once_and_started_by_an_operation() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let body = json!({"name": "shop", "shards": 3, "replicas": 2, "memory_bytes": 1_048_576,
                       "eviction_policy": "allkeys-lru", "tls": true, "password": PASSWORD});
     let created = platform.post(CLUSTERS, &body).await;
@@ -74,8 +73,7 @@ async fn a_cluster_is_placed_at_once_and_started_by_an_operation() {
 
 #[tokio::test]
 async fn several_shards_need_cluster_mode_and_one_may_have_it() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let path = format!("{CLUSTERS}?dry_run=true");
     for (shards, mode, expected) in [
         (2, None, Some("cluster")),
@@ -97,8 +95,7 @@ async fn several_shards_need_cluster_mode_and_one_may_have_it() {
 
 #[tokio::test]
 async fn absent_fields_have_defaults() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let body = json!({"name": "shop", "password": PASSWORD, "shards": null});
     let created = platform.post(CLUSTERS, &body).await;
     let spec = json!({"shards": 1, "mode": "standalone", "replicas": 1, "memory_bytes": 268_435_456, "request_bytes_max": 33_554_432,
@@ -130,16 +127,13 @@ async fn absent_fields_have_defaults() {
 
 #[tokio::test]
 async fn a_dry_run_shows_the_placement_and_changes_nothing() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let before = platform.world().await;
     let body = json!({"name": "shop", "shards": 2, "password": PASSWORD});
     let headers = [("idempotency-key", "one")];
     for _ in 0..2 {
         let path = format!("{CLUSTERS}?dry_run=true");
-        let would_be = platform
-            .send("POST", &path, &platform.owner, &headers, Some(&body))
-            .await;
+        let would_be = platform.post_with(&path, &headers, &body).await;
         assert_eq!(
             (would_be.status.as_u16(), would_be.header("location")),
             (200, ""),
@@ -161,8 +155,7 @@ async fn a_dry_run_shows_the_placement_and_changes_nothing() {
 
 #[tokio::test]
 async fn a_name_is_taken_until_its_cluster_is_deleted() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     platform.tenant("other").await;
     let body = json!({"name": "shop", "password": PASSWORD});
     assert_eq!(platform.post(CLUSTERS, &body).await.status, 202);
@@ -171,13 +164,12 @@ async fn a_name_is_taken_until_its_cluster_is_deleted() {
     assert_eq!(platform.delete(SHOP).await.status, 202);
     let refused = platform.post(CLUSTERS, &body).await;
     assert_eq!(refused.why(), ("already-exists", "being-deleted"));
-    assert!(refused.text.contains("still being deleted"), "{}", refused.text);
+    refused.assert_contains("still being deleted");
 }
 
 #[tokio::test]
 async fn a_new_cluster_gets_only_streams_that_the_log_does_not_know() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     // As if the database were an older copy, from before another cluster.
     for number in 1..=3 {
         let create = tenure_log::Create {
@@ -201,8 +193,7 @@ async fn a_new_cluster_gets_only_streams_that_the_log_does_not_know() {
 
 #[tokio::test]
 async fn without_capacity_no_cluster_is_created() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let before = platform.world().await;
     let too_many = json!({"name": "shop", "replicas": 3, "password": PASSWORD});
     let refused = platform.post(CLUSTERS, &too_many).await;
@@ -214,8 +205,7 @@ async fn without_capacity_no_cluster_is_created() {
     );
     // Silent nodes have no capacity.
     platform.advance(Duration::from_secs(60), &[1]).await;
-    let body = json!({"name": "shop", "password": PASSWORD});
-    assert_eq!(platform.post(CLUSTERS, &body).await.is(), (507, "no-capacity"));
+    assert_eq!(platform.post_cluster("shop").await.is(), (507, "no-capacity"));
     let after = platform.world().await;
     assert_eq!((after.clusters, after.operations), Default::default());
     assert_eq!(after.generation, before.generation);
@@ -245,26 +235,21 @@ async fn with_two_ports(shared_port: Option<u16>) -> TestPlatform {
 #[tokio::test]
 async fn a_cluster_has_a_port_of_its_own_until_it_is_deleted() {
     let platform = with_two_ports(None).await;
-    let create = async |name: &str| {
-        platform
-            .post(CLUSTERS, &json!({"name": name, "password": PASSWORD}))
-            .await
-    };
     for (name, url) in [
         ("one", "rediss://redis.example.com:20000/0"),
         ("two", "rediss://redis.example.com:20001/0"),
     ] {
-        let cluster = &create(name).await.body["cluster"];
+        let cluster = &platform.post_cluster(name).await.body["cluster"];
         assert_eq!((&cluster["url"], cluster.get("sni_url")), (&json!(url), None));
     }
-    let refused = create("three").await;
+    let refused = platform.post_cluster("three").await;
     assert_eq!(refused.why(), ("no-capacity", "no-port"));
     let detail = refused.body["detail"].as_str().unwrap();
     assert!(detail.contains("[clients] ports"), "{detail}");
 
     let one = &platform.world().await.clusters[0];
     platform.put(Write::DeleteCluster(one.id, one.revision)).await;
-    let three = create("three").await;
+    let three = platform.post_cluster("three").await;
     assert_eq!(three.body["cluster"]["url"], "rediss://redis.example.com:20000/0");
 }
 
@@ -303,9 +288,7 @@ async fn a_reader_url_keeps_a_port_and_a_name_that_no_other_cluster_gets() {
 async fn a_port_that_was_freed_is_not_used_while_others_are_free() {
     let platform = with_two_ports(None).await;
     for port in [20_000, 20_001, 20_000] {
-        let created = platform
-            .post(CLUSTERS, &json!({"name": "shop", "password": PASSWORD}))
-            .await;
+        let created = platform.post_cluster("shop").await;
         let url = format!("rediss://redis.example.com:{port}/0");
         assert_eq!(created.body["cluster"]["url"], url);
         let cluster = &platform.world().await.clusters[0];
@@ -324,9 +307,7 @@ async fn a_cluster_never_gets_a_port_that_a_node_has_for_its_replicas() {
     node.ports[0].last = 20_000;
     let known = Expect::Revision(node.revision);
     platform.put(Write::PutNode(node, known)).await;
-    let created = platform
-        .post(CLUSTERS, &json!({"name": "one", "password": PASSWORD}))
-        .await;
+    let created = platform.post_cluster("one").await;
     assert_eq!(created.body["cluster"]["url"], "rediss://redis.example.com:20001/0");
 }
 
@@ -371,8 +352,7 @@ async fn a_cluster_that_asks_for_no_port_shares_those_of_its_nodes() {
 
 #[tokio::test]
 async fn a_cluster_without_capacity_uses_no_stream_numbers() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let too_many = json!({"name": "shop", "shards": 100, "password": PASSWORD});
     for _ in 0..3 {
         assert_eq!(platform.post(CLUSTERS, &too_many).await.is(), (507, "no-capacity"));
@@ -380,10 +360,18 @@ async fn a_cluster_without_capacity_uses_no_stream_numbers() {
     assert_eq!(platform.store.allocate(Counter::Stream, 1).await.unwrap(), 1);
 }
 
+/// Returns the change that adds a copy of the first cluster, with an id, a name and a port of its own.
+fn another_cluster(world: &World, number: u16) -> Change {
+    let mut cluster = world.clusters[0].clone();
+    cluster.id = ClusterId::new(number.into());
+    cluster.name = format!("other-{number}").parse().unwrap();
+    cluster.port = Some(number);
+    Write::PutCluster(cluster, Expect::Absent).into()
+}
+
 #[tokio::test]
 async fn concurrent_changes_are_planned_around_and_no_port_is_used_twice() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let body = json!({"name": "shop", "replicas": 2, "password": PASSWORD});
     assert_eq!(platform.post(CLUSTERS, &body).await.status, 202);
     let world = platform.world().await;
@@ -395,11 +383,7 @@ async fn concurrent_changes_are_planned_around_and_no_port_is_used_twice() {
             return Fate::Apply;
         }
         number += 1;
-        let mut cluster = world.clusters[0].clone();
-        cluster.id = tenure_control_model::ClusterId::new(number);
-        cluster.name = format!("other-{number}").parse().unwrap();
-        cluster.port = u16::try_from(number).ok();
-        Fate::ApplyAfter(Change::default().with(Write::PutCluster(cluster, Expect::Absent)))
+        Fate::ApplyAfter(another_cluster(&world, number))
     });
     let body = json!({"name": "late", "replicas": 2, "password": PASSWORD});
     let created = platform.post(CLUSTERS, &body).await;
@@ -411,8 +395,7 @@ async fn concurrent_changes_are_planned_around_and_no_port_is_used_twice() {
 
 #[tokio::test]
 async fn many_concurrent_requests_all_succeed() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let bodies =
         (0..20).map(|number| json!({"name": format!("shop-{number}"), "memory_bytes": 1 << 20, "password": PASSWORD}));
     let bodies: Vec<_> = bodies.collect();
@@ -427,8 +410,7 @@ async fn many_concurrent_requests_all_succeed() {
 
 #[tokio::test]
 async fn a_change_fails_after_too_many_concurrent_ones() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let world = platform.world().await;
     let mut number = 0;
     platform.store.intercept(move |change: &Change| {
@@ -436,14 +418,9 @@ async fn a_change_fails_after_too_many_concurrent_ones() {
             return Fate::Apply;
         }
         number += 1;
-        let mut cluster = world.clusters[0].clone();
-        cluster.id = tenure_control_model::ClusterId::new(number);
-        cluster.name = format!("other-{number}").parse().unwrap();
-        cluster.port = u16::try_from(number).ok();
-        Fate::ApplyAfter(Change::default().with(Write::PutCluster(cluster, Expect::Absent)))
+        Fate::ApplyAfter(another_cluster(&world, number))
     });
-    let body = json!({"name": "late", "password": PASSWORD});
-    assert_eq!(platform.post(CLUSTERS, &body).await.is(), (409, "conflict"));
+    assert_eq!(platform.post_cluster("late").await.is(), (409, "conflict"));
     assert_eq!(platform.get("/v1/tenants/demo/clusters/late").await.status, 404);
 }
 
@@ -472,10 +449,8 @@ async fn a_cluster_that_is_deleted_leaves_every_node() {
 
 #[tokio::test]
 async fn deletion_cancels_a_creation_and_is_refused_during_other_operations() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
-    let body = json!({"name": "shop", "password": PASSWORD});
-    let created = platform.post(CLUSTERS, &body).await;
+    let platform = TestPlatform::with_demo().await;
+    let created = platform.post_cluster("shop").await;
     let creation = created.body["operation"]["id"].as_str().unwrap();
     let deleted = platform.delete(SHOP).await;
     assert_eq!(deleted.status, 202, "{}", deleted.text);
@@ -489,7 +464,7 @@ async fn deletion_cancels_a_creation_and_is_refused_during_other_operations() {
 
     let platform = TestPlatform::new().await;
     let (cluster, _) = platform.shop().await;
-    let mut operation = platform.store.operations(None, &page()).await.unwrap()[0].clone();
+    let mut operation = platform.store.operations(None, &ALL_ROWS).await.unwrap()[0].clone();
     operation.id = tenure_control_model::OperationId::new(5);
     operation.kind = "failover".to_owned();
     operation.state = OperationState::Running;
@@ -522,8 +497,7 @@ async fn deletion_with_an_old_etag_is_refused() {
 
 #[tokio::test]
 async fn an_older_copy_of_the_database_does_not_change_the_desired_state() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let world = platform.world().await;
     let mut report = world.reports[0].clone();
     report.generation = world.generation + 1;
@@ -533,11 +507,4 @@ async fn an_older_copy_of_the_database_does_not_change_the_desired_state() {
     assert_eq!(platform.world().await.clusters, world.clusters);
     let tenant = platform.post("/v1/tenants", &json!({"name": "other"})).await;
     assert_eq!(tenant.status, 503, "its number may be in use");
-}
-
-fn page() -> tenure_control_store::Page {
-    tenure_control_store::Page {
-        after: None,
-        rows_max: 10,
-    }
 }

@@ -125,18 +125,11 @@ async fn a_tenant_adds_audit_rows_far_more_slowly_than_it_may_read() {
 
 #[tokio::test]
 async fn a_large_response_is_stored_without_its_shards_and_users() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let body = json!({"name": "shop", "shards": 50, "memory_bytes": 1 << 20, "password": PASSWORD});
     let (path, key) = ("/v1/tenants/demo/clusters", [("idempotency-key", "a")]);
-    let mut first = platform
-        .send("POST", path, &platform.owner, &key, Some(&body))
-        .await
-        .body;
-    let again = platform
-        .send("POST", path, &platform.owner, &key, Some(&body))
-        .await
-        .body;
+    let mut first = platform.post_with(path, &key, &body).await.body;
+    let again = platform.post_with(path, &key, &body).await.body;
     assert_eq!(
         (first["shards"].as_array().unwrap().len(), &again["shards"]),
         (50, &json!([]))

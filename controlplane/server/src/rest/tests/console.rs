@@ -122,8 +122,7 @@ async fn no_request_is_accepted_with_only_one_secret_of_a_session() {
 
 #[tokio::test]
 async fn the_session_of_a_viewer_can_change_nothing_and_cannot_renew_itself() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let browser = Browser::sign_in(&platform, &platform.key(None, Role::Viewer).await).await;
     for route in ROUTES.iter().filter(|route| route.request.is_change) {
         let status = browser

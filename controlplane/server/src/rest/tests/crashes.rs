@@ -10,15 +10,13 @@ use serde_json::json;
 use tenure_control_model::{Expect, NodePolicy, SavedPoint, SavedStream, Write};
 use tenure_types::{Clock, NodeId, NodeRole};
 
-use super::fleet::{CLUSTERS, Fleet};
-use super::platform::{PASSWORD, Reply};
+use super::fleet::Fleet;
+use super::platform::{CLUSTERS, PASSWORD, Reply, SHOP};
 use super::plugins::{attach, push};
-use super::store::Fate;
 use crate::operations::WORKFLOWS;
 use crate::operations::upgrade::is_ordered;
 use crate::testing::installed;
 
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 const NODES: &str = "/v1/admin/nodes";
 
 struct Dying {
@@ -31,17 +29,13 @@ impl Dying {
     async fn finish(&mut self, reply: Reply) -> String {
         let (fleet, writes) = (&mut self.fleet, Arc::new(AtomicUsize::new(0)));
         let counted = Arc::clone(&writes);
-        fleet.store.intercept(move |change| {
+        fleet.store.fail_if(move |change| {
             let is_step = change.changes_what_nodes_host()
                 || change
                     .writes
                     .iter()
                     .any(|write| matches!(write, Write::PutOperation(..)));
-            if is_step && counted.fetch_add(1, Relaxed).is_multiple_of(2) {
-                Fate::Fail
-            } else {
-                Fate::Apply
-            }
+            is_step && counted.fetch_add(1, Relaxed).is_multiple_of(2)
         });
         while fleet.operation(&reply).await["finished_at"].is_null() {
             let before = writes.load(Relaxed);

@@ -6,13 +6,11 @@ use serde_json::{Value, json};
 use tenure_control_model::Beginning;
 use tenure_types::{Clock, Lsn, NodeId};
 
-use super::platform::{PASSWORD, Reply, TestPlatform};
+use super::platform::{CLUSTERS, PASSWORD, Reply, SHOP, TestPlatform};
 use crate::operations::WORKFLOWS;
 use crate::snapshotters::orders;
 use crate::workflow::Driver;
 
-const CLUSTERS: &str = "/v1/tenants/demo/clusters";
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 const DELETED: &str = "/v1/tenants/demo/deleted-clusters";
 
 impl TestPlatform {
@@ -43,8 +41,7 @@ impl TestPlatform {
 
 #[tokio::test]
 async fn a_protected_cluster_is_not_deleted_even_while_it_is_being_created() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     platform
         .post(
             CLUSTERS,
@@ -97,8 +94,7 @@ async fn streams_are_deleted_only_after_a_snapshot_that_began_when_all_replicas_
 
 #[tokio::test]
 async fn a_deletion_without_a_snapshot_replaces_one_that_waits_and_cannot_be_undone() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     for query in [
         "retain_seconds=1",
         "retain_seconds=x",

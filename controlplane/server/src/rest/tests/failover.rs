@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-use tenure_control_model::{Cluster, ClusterState, Expect, NodeReport, Standing, Write};
+use tenure_control_model::{ClusterState, Expect, NodeReport, Standing, Write};
 use tenure_types::NodeId;
 
 use super::platform::TestPlatform;
@@ -92,7 +92,7 @@ async fn a_shard_moves_to_an_upgraded_node_only_after_its_other_replicas_are_upg
     let to_upgraded = json!({"to": "data-2"});
     let refused = platform.post(FAILOVER, &to_upgraded).await;
     assert_eq!(refused.is(), (409, "newer-engine"), "{}", refused.text);
-    assert!(refused.text.contains("upgrade data-3 first"), "{}", refused.text);
+    refused.assert_contains("upgrade data-3 first");
     // Although node 2 is more advanced than node 3.
     let begun = platform.post(FAILOVER, &json!({})).await;
     assert_eq!(
@@ -138,14 +138,7 @@ async fn a_failover_needs_a_live_replica() {
 #[tokio::test]
 async fn a_cluster_that_is_not_active_has_no_failovers() {
     let platform = shop_on_three().await;
-    let cluster = platform.world().await.clusters[0].clone();
-    let creating = Cluster {
-        state: ClusterState::Creating,
-        ..cluster.clone()
-    };
-    platform
-        .put(Write::PutCluster(creating, Expect::Revision(cluster.revision)))
-        .await;
+    platform.put_shop(|shop| shop.state = ClusterState::Creating).await;
     assert_eq!(platform.post(FAILOVER, &json!({})).await.is(), (409, "not-active"));
     let missing = FAILOVER.replace("0001", "0002");
     assert_eq!(platform.post(&missing, &json!({})).await.is(), (404, "not-found"));

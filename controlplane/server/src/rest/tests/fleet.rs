@@ -14,11 +14,10 @@ use tenure_control_store::{Store, StoreError};
 use tenure_types::{Clock, Epoch, NodeId};
 use tokio::sync::watch;
 
-use super::platform::{PASSWORD, Reply, TestPlatform, log_status, owner_of};
+use super::platform::{CLUSTERS, PASSWORD, Reply, TestPlatform, owner_of};
 use crate::Observed;
 use crate::reconcile::Reconcilers;
-
-pub(super) const CLUSTERS: &str = "/v1/tenants/demo/clusters";
+use crate::testing::log_status;
 
 /// Number of seconds after which a test counts as stuck.
 const SECONDS_MAX: usize = 600;
@@ -58,8 +57,7 @@ impl Deref for Fleet {
 impl Fleet {
     /// Starts with three nodes in the zones a, b and c.
     pub(super) async fn new() -> Self {
-        let platform = TestPlatform::new().await;
-        platform.tenant("demo").await;
+        let platform = TestPlatform::with_demo().await;
         let mut fleet = Self {
             reconcilers: reconcilers(&platform.shared),
             platform,

@@ -6,22 +6,17 @@ use std::time::Duration;
 use serde_json::json;
 use tenure_control_model::{Change, Write};
 
-use super::platform::{PASSWORD, TestPlatform};
+use super::platform::{CLUSTERS, PASSWORD, TestPlatform};
 use super::store::{Fate, is_audit};
 
 const KEY: [(&str, &str); 1] = [("idempotency-key", "one")];
-const CLUSTERS: &str = "/v1/tenants/demo/clusters";
 
 #[tokio::test]
 async fn a_repeated_request_gets_the_same_response_and_is_not_carried_out() {
     let platform = TestPlatform::new().await;
     let demo = json!({"name": "demo"});
-    let tenant = platform
-        .send("POST", "/v1/tenants", &platform.owner, &KEY, Some(&demo))
-        .await;
-    let again = platform
-        .send("POST", "/v1/tenants", &platform.owner, &KEY, Some(&demo))
-        .await;
+    let tenant = platform.post_with("/v1/tenants", &KEY, &demo).await;
+    let again = platform.post_with("/v1/tenants", &KEY, &demo).await;
     assert_eq!((again.status, &again.body), (tenant.status, &tenant.body));
     assert_eq!(again.header("location"), tenant.header("location"));
     assert_eq!(
@@ -31,12 +26,8 @@ async fn a_repeated_request_gets_the_same_response_and_is_not_carried_out() {
 
     let shop = json!({"name": "shop", "password": PASSWORD});
     let key = [("idempotency-key", "two")];
-    let made = platform
-        .send("POST", CLUSTERS, &platform.owner, &key, Some(&shop))
-        .await;
-    let again = platform
-        .send("POST", CLUSTERS, &platform.owner, &key, Some(&shop))
-        .await;
+    let made = platform.post_with(CLUSTERS, &key, &shop).await;
+    let again = platform.post_with(CLUSTERS, &key, &shop).await;
     assert_eq!((made.status.as_u16(), again.status.as_u16()), (202, 202));
     assert_eq!(
         (&again.body, again.header("location")),
@@ -66,7 +57,7 @@ async fn another_request_with_the_same_key_is_refused() {
     let platform = TestPlatform::new().await;
     let send = async |path: &str, name: &str| {
         let body = json!({"name": name, "role": "viewer"});
-        platform.send("POST", path, &platform.owner, &KEY, Some(&body)).await
+        platform.post_with(path, &KEY, &body).await
     };
     assert_eq!(send("/v1/api-keys", "one").await.status, 201);
     assert_eq!(send("/v1/api-keys", "two").await.is(), (422, "idempotency-key-reused"));
@@ -85,26 +76,14 @@ async fn an_invalid_idempotency_key_is_refused() {
     for key in ["", "a b", "ä", &long] {
         let headers = [("idempotency-key", key)];
         let refused = platform
-            .send(
-                "POST",
-                "/v1/tenants",
-                &platform.owner,
-                &headers,
-                Some(&json!({"name": "demo"})),
-            )
+            .post_with("/v1/tenants", &headers, &json!({"name": "demo"}))
             .await;
         assert_eq!(refused.is(), (400, "invalid"), "{key}");
         assert_eq!(refused.body["errors"][0]["field"], "Idempotency-Key");
     }
     let headers = [("idempotency-key", &long[1..])];
     let made = platform
-        .send(
-            "POST",
-            "/v1/tenants",
-            &platform.owner,
-            &headers,
-            Some(&json!({"name": "demo"})),
-        )
+        .post_with("/v1/tenants", &headers, &json!({"name": "demo"}))
         .await;
     assert_eq!(made.status, 201);
 }
@@ -125,14 +104,10 @@ async fn the_response_is_stored_in_the_same_transaction_as_the_change() {
         Fate::Apply
     });
     let body = json!({"name": "demo"});
-    let made = platform
-        .send("POST", "/v1/tenants", &platform.owner, &KEY, Some(&body))
-        .await;
+    let made = platform.post_with("/v1/tenants", &KEY, &body).await;
     assert_eq!(made.status, 201, "{}", made.text);
     platform.store.stop_intercepting();
-    let again = platform
-        .send("POST", "/v1/tenants", &platform.owner, &KEY, Some(&body))
-        .await;
+    let again = platform.post_with("/v1/tenants", &KEY, &body).await;
     assert_eq!(
         (again.status.as_u16(), again.header("idempotent-replay")),
         (201, "true")
@@ -142,13 +117,9 @@ async fn the_response_is_stored_in_the_same_transaction_as_the_change() {
 #[tokio::test]
 async fn a_failed_request_is_not_stored_and_can_be_repeated() {
     let platform = TestPlatform::new().await;
-    platform
-        .store
-        .intercept(|change: &Change| if is_audit(change) { Fate::Apply } else { Fate::Fail });
+    platform.store.fail_if(|change| !is_audit(change));
     let body = json!({"name": "demo"});
-    let failed = platform
-        .send("POST", "/v1/tenants", &platform.owner, &KEY, Some(&body))
-        .await;
+    let failed = platform.post_with("/v1/tenants", &KEY, &body).await;
     assert_eq!(failed.is(), (503, "database-unavailable"));
     assert_eq!(
         (failed.header("retry-after"), failed.body["retry_after"].as_u64()),
@@ -156,9 +127,7 @@ async fn a_failed_request_is_not_stored_and_can_be_repeated() {
     );
     platform.store.stop_intercepting();
     assert_eq!(platform.world().await.tenants.len(), 0);
-    let made = platform
-        .send("POST", "/v1/tenants", &platform.owner, &KEY, Some(&body))
-        .await;
+    let made = platform.post_with("/v1/tenants", &KEY, &body).await;
     assert_eq!((made.status.as_u16(), made.header("idempotent-replay")), (201, ""));
 }
 
@@ -167,7 +136,7 @@ async fn identical_concurrent_requests_are_carried_out_once() {
     let platform = Arc::new(TestPlatform::new().await);
     platform.tenant("demo").await;
     let shop = json!({"name": "shop", "password": PASSWORD});
-    let requests = (0..8).map(|_| platform.send("POST", CLUSTERS, &platform.owner, &KEY, Some(&shop)));
+    let requests = (0..8).map(|_| platform.post_with(CLUSTERS, &KEY, &shop));
     let replies = futures::future::join_all(requests).await;
     for reply in &replies {
         assert_eq!(
@@ -189,18 +158,10 @@ async fn identical_concurrent_requests_are_carried_out_once() {
 async fn a_response_is_stored_for_a_day() {
     let platform = TestPlatform::new().await;
     let body = json!({"name": "demo"});
-    assert_eq!(
-        platform
-            .send("POST", "/v1/tenants", &platform.owner, &KEY, Some(&body))
-            .await
-            .status,
-        201
-    );
+    assert_eq!(platform.post_with("/v1/tenants", &KEY, &body).await.status, 201);
     platform.clock.advance(Duration::from_secs(24 * 3600));
     let body = json!({"name": "other"});
-    let made = platform
-        .send("POST", "/v1/tenants", &platform.owner, &KEY, Some(&body))
-        .await;
+    let made = platform.post_with("/v1/tenants", &KEY, &body).await;
     assert_eq!(
         (made.status.as_u16(), made.header("idempotent-replay")),
         (201, ""),

@@ -11,8 +11,8 @@ use tenure_log::LogMember;
 use tenure_types::{Clock, NodeId, NodeRole};
 use tenure_wire::control_v1::{EnrolmentRequest, Visit};
 
-use super::fleet::{CLUSTERS, Fleet};
-use super::platform::{PASSWORD, TestPlatform};
+use super::fleet::Fleet;
+use super::platform::{CLUSTERS, TestPlatform};
 use crate::identity::{Refusal, active, decide, visit};
 
 const TOKENS: &str = "/v1/admin/join-tokens";
@@ -102,9 +102,7 @@ async fn cluster_certificate(fleet: &Fleet) -> Certificate {
 
 async fn with_cluster() -> Fleet {
     let mut fleet = Fleet::new().await;
-    let created = fleet
-        .post(CLUSTERS, &json!({"name": "shop", "password": PASSWORD}))
-        .await;
+    let created = fleet.post_cluster("shop").await;
     fleet.finish(&created).await;
     fleet
 }
@@ -178,13 +176,10 @@ async fn a_node_renews_with_its_key_however_late_unless_it_was_removed() {
     let mut fleet = Fleet::new().await;
     let (mut node, mut other) = (joined(&fleet, "data", 4).await, joined(&fleet, "log", 1).await);
     fleet.add_node(4, "a").await;
-    assert!(
-        fleet
-            .get("/v1/events")
-            .await
-            .text
-            .contains("data-4 has joined from 10.0.0.1")
-    );
+    fleet
+        .get("/v1/events")
+        .await
+        .assert_contains("data-4 has joined from 10.0.0.1");
     for (days, is_late, renews) in [(29, false, false), (2, false, true), (400, true, true)] {
         let before = node.grant().clone();
         fleet.clock.advance(days * DAY);

@@ -6,11 +6,9 @@ use axum::body::Body;
 use axum::http::{HeaderMap, Request};
 use serde_json::{Value, json};
 
-use super::platform::{PASSWORD, Reply, TestPlatform};
+use super::platform::{CLUSTERS, PASSWORD, Reply, TestPlatform};
 use crate::rest::gate::{BODY_BYTES_MAX, read_body};
 use crate::service::Code;
-
-const CLUSTERS: &str = "/v1/tenants/demo/clusters";
 
 async fn post_raw(platform: &TestPlatform, path: &str, content_type: &str, body: impl Into<Body>) -> Reply {
     let request = Request::post(path)
@@ -28,8 +26,7 @@ fn fields(reply: &Reply) -> Vec<&str> {
 
 #[tokio::test]
 async fn an_invalid_value_is_reported_with_its_field() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let before = platform.world().await;
     let long = "p".repeat(129);
     let cases = [
@@ -97,8 +94,7 @@ async fn an_invalid_value_is_reported_with_its_field() {
 
 #[tokio::test]
 async fn all_invalid_fields_are_reported_at_once() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let refused = platform.post(CLUSTERS, &json!({"nam": "shop", "shards": 0})).await;
     assert_eq!(fields(&refused), ["/nam", "/name", "/password", "/shards"]);
     assert_eq!(refused.body["errors"][0]["rule"], "unknown: did you mean name?");
@@ -187,8 +183,7 @@ async fn a_body_that_does_not_arrive_times_out() {
 
 #[tokio::test]
 async fn invalid_query_parameters_are_refused() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     for (path, field) in [
         ("/v1/tenants?page_size=0", "page_size"),
         ("/v1/tenants?page_size=-1", "page_size"),
@@ -214,8 +209,7 @@ async fn invalid_query_parameters_are_refused() {
 
 #[tokio::test]
 async fn many_unknown_fields_are_refused_cheaply() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let body = |count| {
         let fields = (0..count).map(|number| (format!("f{number}"), json!(1)));
         Value::Object(fields.collect())
@@ -239,8 +233,7 @@ async fn many_unknown_fields_are_refused_cheaply() {
 
 #[tokio::test]
 async fn invalid_names_in_paths_are_not_found() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     for path in [
         "/v1/tenants/Demo",
         "/v1/tenants/%2e%2e",
@@ -256,9 +249,7 @@ async fn invalid_names_in_paths_are_not_found() {
         let reply = platform.get(path).await;
         assert_eq!(reply.is(), (404, "not-found"), "{path}: {}", reply.text);
     }
-    platform
-        .post(CLUSTERS, &json!({"name": "shop", "password": PASSWORD}))
-        .await;
+    platform.post_cluster("shop").await;
     for (reply, reason) in [
         (platform.get("/v1/admin/nodes/data-9").await, "no-data-node"),
         (platform.delete("/v1/admin/certificates/data-9").await, "no-certificate"),
@@ -309,8 +300,7 @@ async fn the_bodies_of_other_endpoints_are_checked_too() {
 
 #[tokio::test]
 async fn an_if_match_that_is_not_text_is_refused() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let request = Request::delete("/v1/tenants/demo")
         .header("authorization", format!("Bearer {}", platform.owner))
         .header("if-match", &b"\xff"[..])
@@ -322,8 +312,7 @@ async fn an_if_match_that_is_not_text_is_refused() {
 
 #[tokio::test]
 async fn a_whole_number_may_be_written_as_a_float() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let reply = platform
         .patch(
             "/v1/tenants/demo",

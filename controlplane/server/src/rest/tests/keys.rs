@@ -8,14 +8,11 @@ use crate::Token;
 
 #[tokio::test]
 async fn a_token_is_shown_once_and_has_the_role_of_its_key() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let body = json!({"name": "ci", "role": "operator", "expires_in_days": 30});
     let headers = [("idempotency-key", "one")];
     let path = "/v1/tenants/demo/api-keys";
-    let made = platform
-        .send("POST", path, &platform.owner, &headers, Some(&body))
-        .await;
+    let made = platform.post_with(path, &headers, &body).await;
     assert_eq!(made.status, 201, "{}", made.text);
     let token = made.body["token"].as_str().unwrap();
     let id = made.body["key"]["id"].as_str().unwrap();
@@ -26,9 +23,7 @@ async fn a_token_is_shown_once_and_has_the_role_of_its_key() {
     assert_eq!(me.body["key"], made.body["key"]);
     assert_eq!(me.body["key"]["tenant"], "demo");
 
-    let again = platform
-        .send("POST", path, &platform.owner, &headers, Some(&body))
-        .await;
+    let again = platform.post_with(path, &headers, &body).await;
     assert_eq!((again.status.as_u16(), &again.body["key"]), (201, &made.body["key"]));
     assert!(again.body.get("token").is_none());
     let list = platform.get(path).await;
@@ -70,11 +65,7 @@ async fn a_revoked_key_is_refused_and_stays_in_the_list() {
     assert_eq!(platform.delete(&format!("/v1/api-keys/{id}")).await.status, 204);
     assert_eq!(platform.send("GET", "/v1/whoami", &token, &[], None).await.status, 401);
     let list = platform.get("/v1/api-keys").await;
-    let revoked = list.body["items"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .filter(|key| key.get("revoked_at").is_some());
+    let revoked = list.items().iter().filter(|key| key.get("revoked_at").is_some());
     assert_eq!(revoked.count(), 1);
 }
 

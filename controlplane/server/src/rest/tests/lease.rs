@@ -3,12 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
 use tenure_control_model::{Change, ControlPlane, Expect, Write};
 use tenure_control_store::Store;
 
-use super::fleet::{CLUSTERS, Fleet, reconcilers};
-use super::platform::PASSWORD;
+use super::fleet::{Fleet, reconcilers};
 use super::store::Fate;
 use crate::reconcile::resign;
 use crate::{Options, Shared};
@@ -38,9 +36,7 @@ async fn only_the_leader_reconciles_and_another_one_takes_over_when_it_is_silent
         fleet.second().await;
         second.pass().await.unwrap();
     }
-    fleet
-        .post(CLUSTERS, &json!({"name": "shop", "password": PASSWORD}))
-        .await;
+    fleet.post_cluster("shop").await;
     for seconds in 1..=6 {
         assert_eq!(leader(&fleet).await, Some(1), "after {seconds} s");
         assert!(fleet.world().await.clusters[0].certificate.is_none());
@@ -50,21 +46,16 @@ async fn only_the_leader_reconciles_and_another_one_takes_over_when_it_is_silent
     assert!(fleet.world().await.clusters[0].certificate.is_some());
     fleet.second().await;
     assert_eq!(leader(&fleet).await, Some(2), "the first one is back, and waits");
-    assert!(
-        fleet
-            .get("/v1/events")
-            .await
-            .text
-            .contains("control is not responding, so second reconciles")
-    );
+    fleet
+        .get("/v1/events")
+        .await
+        .assert_contains("control is not responding, so second reconciles");
 }
 
 #[tokio::test]
 async fn a_leader_that_loses_the_lease_during_a_pass_changes_nothing() {
     let mut fleet = Fleet::new().await;
-    fleet
-        .post(CLUSTERS, &json!({"name": "shop", "password": PASSWORD}))
-        .await;
+    fleet.post_cluster("shop").await;
     let before = fleet.world().await;
     let own = before.leader().unwrap().clone();
     // After the renewal of that pass.

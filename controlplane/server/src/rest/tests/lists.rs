@@ -64,8 +64,7 @@ async fn pages_of_every_list_hold_every_row_once() {
 
 #[tokio::test]
 async fn a_page_token_is_refused_by_other_lists() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     platform.tenant("other").await;
     let page = platform.get("/v1/tenants?page_size=1").await;
     let token = page.body["next_page_token"].as_str().unwrap();

@@ -4,12 +4,9 @@ use serde_json::{Value, json};
 use tenure_types::Clock;
 use tenure_wire::control_v1::{ReplicaTraffic, Traffic};
 
-use super::fleet::{CLUSTERS, Fleet};
-use super::platform::{PASSWORD, Reply};
+use super::fleet::Fleet;
+use super::platform::{CLUSTERS, MIB, PASSWORD, Reply, SHOP};
 use crate::text::time;
-
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
-const MIB: u64 = 1 << 20;
 
 /// Returns the description of `shop`, with 256 MiB to 3 GiB unless `settings` has others.
 fn shop(settings: &Value) -> Value {

@@ -6,14 +6,12 @@ use serde_json::{Value, json};
 use tenure_control_model::{Expect, Node, Standing, Write};
 use tenure_types::NodeId;
 
-use super::fleet::{CLUSTERS, Fleet};
-use super::platform::{PASSWORD, Reply};
+use super::fleet::Fleet;
+use super::platform::{CLUSTERS, MIB, PASSWORD, Reply, SHOP};
 use crate::desired::desired;
 
 const NODES: &str = "/v1/admin/nodes";
 const REBALANCE: &str = "/v1/admin/rebalance";
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
-const MIB: u64 = 1 << 20;
 
 impl Fleet {
     async fn with_shop(shards: u16, replicas: u8) -> Self {
@@ -109,13 +107,10 @@ async fn a_drain_sends_clients_away_and_removes_a_replica_only_when_its_successo
     );
     assert_eq!(fleet.world().await.shards[0].give_up, None);
     let large = json!({"name": "large", "password": PASSWORD, "replicas": 2});
-    assert!(
-        fleet
-            .post(CLUSTERS, &large)
-            .await
-            .text
-            .contains("1 is draining or drained")
-    );
+    fleet
+        .post(CLUSTERS, &large)
+        .await
+        .assert_contains("1 is draining or drained");
     assert_eq!(fleet.undrain(1).await.body["policy"], "ACTIVE");
     assert!(!fleet.is_closed(1).await);
     assert_eq!(fleet.undrain(1).await.is(), (200, ""));
@@ -147,11 +142,7 @@ async fn a_drain_without_room_is_refused_unless_it_keeps_the_replicas() {
         assert_eq!(fleet.layout().await, layout);
     }
     let back = fleet.post(&format!("{SHOP}/shards/0001/failover"), &json!({})).await;
-    assert!(
-        back.text.contains("data-1 is drained, so it gets no primary"),
-        "{}",
-        back.text
-    );
+    back.assert_contains("data-1 is drained, so it gets no primary");
     let last = fleet
         .drain(3, json!({"keep_replicas": true, "keep_clients": true}))
         .await;

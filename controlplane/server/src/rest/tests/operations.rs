@@ -10,7 +10,7 @@ use serde_json::json;
 use tenure_control_model::{Role, Write};
 use tenure_control_store::Store;
 
-use super::platform::{PASSWORD, Reply, TestPlatform};
+use super::platform::{Reply, SHOP, TestPlatform};
 use crate::testing::drive;
 
 const VERIFY: &str = "/v1/admin/log-groups/verify";
@@ -86,8 +86,6 @@ async fn a_waiting_request_does_not_take_the_wake_up_of_the_reconcilers() {
         .unwrap();
 }
 
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
-
 async fn cancel(platform: &TestPlatform, token: &str, operation: &serde_json::Value) -> Reply {
     let path = format!("/v1/operations/{}/cancel", operation["id"].as_str().unwrap());
     platform.send("POST", &path, token, &[], None).await
@@ -95,8 +93,7 @@ async fn cancel(platform: &TestPlatform, token: &str, operation: &serde_json::Va
 
 #[tokio::test]
 async fn a_cancelled_operation_has_ended_and_blocks_no_other() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     for path in [
         VERIFY,
         &format!("{SHOP}/snapshots"),
@@ -132,8 +129,7 @@ async fn a_cancelled_failover_withdraws_its_order() {
 
 #[tokio::test]
 async fn a_step_that_was_planned_before_a_cancellation_is_refused() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let begun = platform.post(&format!("{SHOP}/snapshots"), &json!({})).await;
     let step = drive(&platform.rest.service.view().await.unwrap()).remove(0);
     cancel(&platform, &platform.owner, &begun.body["operation"]).await;
@@ -142,10 +138,8 @@ async fn a_step_that_was_planned_before_a_cancellation_is_refused() {
 
 #[tokio::test]
 async fn an_operation_that_cannot_be_cancelled_says_what_to_do_instead() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
-    let body = json!({"name": "shop", "password": PASSWORD});
-    let begun = platform.post("/v1/tenants/demo/clusters", &body).await.body;
+    let platform = TestPlatform::with_demo().await;
+    let begun = platform.post_cluster("shop").await.body;
     let refused = cancel(&platform, &platform.owner, &begun["operation"]).await;
     assert_eq!(refused.is(), (409, "not-cancellable"));
     let detail = "create-cluster of demo/shop cannot be cancelled: delete the cluster instead";
@@ -183,8 +177,7 @@ async fn an_operation_of_a_newer_control_plane_is_left_as_it_is() {
 
 #[tokio::test]
 async fn a_tenant_sees_that_the_platform_has_cancelled_its_operation() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let begun = platform.post(&format!("{SHOP}/snapshots"), &json!({})).await;
     cancel(&platform, &platform.owner, &begun.body["operation"]).await;
     let audited = platform.get("/v1/audit-log?tenant=demo").await.body;
@@ -198,8 +191,7 @@ async fn a_tenant_sees_that_the_platform_has_cancelled_its_operation() {
 
 #[tokio::test]
 async fn a_deletion_that_has_ended_without_its_result_is_started_again() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     for _ in 0..2 {
         assert_eq!(platform.delete(SHOP).await.status, 202);
         assert_eq!(platform.world().await.operations.len(), 1);

@@ -3,10 +3,9 @@
 use serde_json::json;
 use tenure_types::NodeId;
 
-use super::platform::{PASSWORD, TestPlatform};
+use super::platform::{PASSWORD, SHOP, TestPlatform};
 use crate::settings::hash;
 
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 const CHANGE: &str = "/v1/tenants/demo/clusters/shop/password";
 const A: &str = PASSWORD;
 const B: &str = "the-second-password";
@@ -14,8 +13,7 @@ const C: &str = "the-third-password";
 
 #[tokio::test]
 async fn each_action_leaves_the_right_passwords_and_can_be_repeated() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let steps: [(_, _, _, &[&str]); 14] = [
         ("finish", None, 200, &[A]),
         ("rotate", Some(A), 400, &[A]),
@@ -53,8 +51,7 @@ async fn each_action_leaves_the_right_passwords_and_can_be_repeated() {
 
 #[tokio::test]
 async fn a_password_can_be_replaced_during_another_operation() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     assert_eq!(platform.patch(SHOP, &json!({"replicas": 2})).await.status, 202);
     assert_eq!(
         platform
@@ -67,8 +64,7 @@ async fn a_password_can_be_replaced_during_another_operation() {
 
 #[tokio::test]
 async fn a_password_is_not_changed_together_with_the_shards() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let body = json!({"name": "shop", "password": B, "shards": 2});
     let reply = platform.send("PUT", SHOP, &platform.owner, &[], Some(&body)).await;
     assert!(
@@ -80,8 +76,7 @@ async fn a_password_is_not_changed_together_with_the_shards() {
 
 #[tokio::test]
 async fn a_put_with_either_password_does_not_end_a_rotation() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     platform.post(CHANGE, &json!({"action": "rotate", "password": B})).await;
     for (password, is_rotating) in [(A, true), (B, true), (C, false)] {
         let body = json!({"name": "shop", "password": password});

@@ -8,27 +8,31 @@ use axum::body::{self, Body};
 use axum::http::{HeaderMap, Request, StatusCode};
 use serde_json::{Value, json};
 use tenure_control_model::{
-    ApiKey, ApiKeyId, Attachment, Change, Cluster, ClusterState, Expect, Node, NodePolicy, NodeReport, Operation,
-    PluginSeen, PortRange, ReplicaSeen, Revision, Role, Shard, Snapshotter, Standing, StepState, StreamSeen, TenantKey,
-    World, Write,
+    ApiKey, ApiKeyId, Attachment, Change, Cluster, ClusterState, Expect, Node, NodeReport, Operation, PluginSeen,
+    PortRange, ReplicaSeen, Role, Shard, Snapshotter, Standing, StepState, StreamSeen, TenantKey, World, Write,
 };
 use tenure_control_store::Store;
 use tenure_control_store::contract::UnderTest;
 use tenure_control_store::testing::TestStore;
-use tenure_log::{GroupStatus, LogStatus, ManualClock, MemoryLog, MemoryOptions};
-use tenure_types::{Clock, Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, WallTime};
-use tokio::sync::{Notify, watch};
+use tenure_log::{ManualClock, MemoryLog, MemoryOptions};
+use tenure_types::{Clock, Epoch, Incarnation, LeaseLength, Lsn, NodeId, Owner, WallTime};
+use tokio::sync::watch;
 use tower::ServiceExt;
 
 use super::store::FaultyStore;
 use crate::rest::{Rest, rest, router_of};
 use crate::service::{Token, WAITING_MAX};
-use crate::testing::FakePluginCheck;
+use crate::testing::{self, log_status};
 use crate::view::new_id;
 use crate::{Observed, Options, Shared};
 
 /// Valid password.
 pub(super) const PASSWORD: &str = "correct-horse-battery";
+/// Path of the clusters of the tenant `demo`.
+pub(super) const CLUSTERS: &str = "/v1/tenants/demo/clusters";
+/// Path of its cluster `shop`.
+pub(super) const SHOP: &str = "/v1/tenants/demo/clusters/shop";
+pub(super) const MIB: u64 = 1 << 20;
 
 /// Control plane with three data nodes, and a key for its API.
 pub(super) struct TestPlatform {
@@ -64,6 +68,17 @@ impl Reply {
         self.headers.get(name).map_or("", |value| value.to_str().unwrap())
     }
 
+    /// Returns the rows of a list.
+    pub(super) fn items(&self) -> &[Value] {
+        self.body["items"].as_array().expect(&self.text)
+    }
+
+    /// Checks that the body contains this text.
+    #[track_caller]
+    pub(super) fn assert_contains(&self, part: &str) {
+        assert!(self.text.contains(part), "{part:?} is not in {}", self.text);
+    }
+
     /// Returns the status and the error code.
     pub(super) fn is(&self) -> (u16, &str) {
         (self.status.as_u16(), self.code())
@@ -86,6 +101,20 @@ impl TestPlatform {
         .await
     }
 
+    /// Creates a control plane with the tenant `demo`.
+    pub(super) async fn with_demo() -> Self {
+        let platform = Self::new().await;
+        platform.tenant("demo").await;
+        platform
+    }
+
+    /// Creates a control plane with the cluster of [`Self::shop`].
+    pub(super) async fn with_shop() -> Self {
+        let platform = Self::new().await;
+        platform.shop().await;
+        platform
+    }
+
     pub(super) async fn with(options: Options) -> Self {
         let database = TestStore::new().await;
         let store = Arc::new(FaultyStore::new(database.store()));
@@ -100,24 +129,10 @@ impl TestPlatform {
             .unwrap();
         let shared = Shared {
             backups: backups.subscribe(),
-            process: 1,
-            own: Arc::new(crate::testing::FakeProcess),
-            store: store.clone(),
-            log: log.clone(),
-            clock: clock.clone(),
             observed: receiver,
-            plugin_check: Arc::new(FakePluginCheck),
-            built_in_plugins: crate::testing::built_in_plugins,
-            vocabulary: crate::testing::VOCABULARY,
-            waits: |name| name == b"BLPOP",
-            history: Arc::default(),
-            wake: Arc::new(Notify::new()),
             supplied: supplied.subscribe(),
             options: Arc::new(options),
-            metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
-            allocations: Arc::default(),
-            awaits_bulletin: Arc::default(),
-            stalls: Arc::default(),
+            ..testing::shared(store.clone(), log.clone(), clock.clone())
         };
         let rest = rest(shared.clone());
         let mut platform = Self {
@@ -167,18 +182,10 @@ impl TestPlatform {
     /// Creates the active cluster `shop` of the tenant `demo`, with one shard on nodes 1 and 2. Node 1 owns it.
     pub(super) async fn shop(&self) -> (Cluster, Shard) {
         self.tenant("demo").await;
-        let body = json!({"name": "shop", "password": PASSWORD});
-        let made = self.post("/v1/tenants/demo/clusters", &body).await;
+        let made = self.post_cluster("shop").await;
         assert_eq!(made.status, StatusCode::ACCEPTED, "{}", made.text);
         self.finish().await;
-        let world = self.world().await;
-        let cluster = world.clusters[0].clone();
-        let active = Cluster {
-            state: ClusterState::Active,
-            ..cluster.clone()
-        };
-        self.put(Write::PutCluster(active, Expect::Revision(cluster.revision)))
-            .await;
+        self.put_shop(|shop| shop.state = ClusterState::Active).await;
         self.report_all(NodeId::new(1)).await;
         let world = self.world().await;
         (world.clusters[0].clone(), world.shards[0].clone())
@@ -190,16 +197,15 @@ impl TestPlatform {
             let done = Operation {
                 state: tenure_control_model::OperationState::Succeeded,
                 finished_at: Some(self.clock.wall()),
-                ..operation.clone()
+                ..operation
             };
-            self.put(Write::PutOperation(done, Expect::Revision(operation.revision)))
-                .await;
+            self.put(Write::operation(done)).await;
         }
     }
 
     /// Lets a driver that has just started advance all operations. Returns the step that the oldest is at, and what it waits for.
     pub(super) async fn drive(&self) -> Option<String> {
-        for change in crate::testing::drive(&self.rest.service.view().await.unwrap()) {
+        for change in testing::drive(&self.rest.service.view().await.unwrap()) {
             self.store.apply(change).await.unwrap();
         }
         let steps = self.world().await.operations.first()?.steps.clone();
@@ -228,14 +234,9 @@ impl TestPlatform {
     pub(super) async fn report_snapshotter(&self) {
         self.put(Write::PutObjectStore("one".to_owned())).await;
         self.put(Write::PutSnapshotter(Snapshotter {
-            id: NodeId::new(1),
-            process: 1,
-            version: "0.1.0".to_owned(),
-            store: Some("one".to_owned()),
-            host: None,
-            metrics: None,
             seen_at: self.clock.wall(),
             memory_bytes: Some(1 << 50),
+            ..testing::snapshotter(1)
         }))
         .await;
     }
@@ -255,37 +256,25 @@ impl TestPlatform {
     }
 
     async fn report(&self, world: &World, node: NodeId, owner: NodeId) {
+        let standing = if node == owner {
+            Standing::Primary
+        } else {
+            Standing::Replica
+        };
         let of_shard = |shard: &Shard| ReplicaSeen {
             stream: shard.stream,
-            standing: if node == owner {
-                Standing::Primary
-            } else {
-                Standing::Replica
-            },
             incarnation: owner_of(node).incarnation,
-            epoch: Epoch::new(3),
             lsn: Lsn::new(100 - node.get()),
-            loading: None,
-            keys: 5,
             memory_bytes: 1000,
-            clients: 1,
-            slots_crossed_at: None,
-            snapshot_due_at: None,
-            requested_bytes: 0,
-            access_digest: None,
+            ..testing::seen(node.get(), 1, standing)
         };
         let hosts = |shard: &&Shard| world.members_of(shard.id).any(|replica| replica.node == node);
         self.put(Write::PutReport(NodeReport {
-            node,
             at: self.clock.wall(),
             generation: world.generation,
-            replicas: world.shards.iter().filter(hosts).map(of_shard).collect(),
-            refusals: Vec::new(),
             plugins: self.plugins_seen(world).into(),
             applied_generation: world.generation,
-            forwarded_clients: 0,
-            loads: Vec::new().into(),
-            failed_checks: Vec::new().into(),
+            ..testing::report(node.get(), world.shards.iter().filter(hosts).map(of_shard).collect())
         }))
         .await;
     }
@@ -309,22 +298,15 @@ impl TestPlatform {
     pub(super) async fn add_node(&self, number: u64, zone: &str) {
         let first = 7401 + u16::try_from(number * 100).unwrap();
         let node = Node {
-            id: NodeId::new(number),
             zone: zone.to_owned(),
-            host: "127.0.0.1".parse().unwrap(),
             ports: vec![PortRange {
                 first,
                 last: first + 99,
             }],
             memory_bytes: 4 << 30,
-            policy: NodePolicy::Active,
-            process: number,
-            version: "0.1.0".to_owned(),
-            engine_version: 1,
-            metrics: None,
             registered_at: self.clock.wall(),
             seen_at: self.clock.wall(),
-            revision: Revision::FIRST,
+            ..testing::node(number)
         };
         self.put(Write::PutNode(node, Expect::Absent)).await;
     }
@@ -375,6 +357,15 @@ impl TestPlatform {
         self.send("POST", path, &self.owner, &[], Some(body)).await
     }
 
+    pub(super) async fn post_with(&self, path: &str, headers: &[(&str, &str)], body: &Value) -> Reply {
+        self.send("POST", path, &self.owner, headers, Some(body)).await
+    }
+
+    /// Requests a cluster of the tenant `demo` with default settings.
+    pub(super) async fn post_cluster(&self, name: &str) -> Reply {
+        self.post(CLUSTERS, &json!({"name": name, "password": PASSWORD})).await
+    }
+
     pub(super) async fn patch(&self, path: &str, body: &Value) -> Reply {
         self.send("PATCH", path, &self.owner, &[], Some(body)).await
     }
@@ -422,22 +413,4 @@ impl TestPlatform {
 pub(super) fn owner_of(node: NodeId) -> Owner {
     let incarnation = Incarnation::new(node.get() + 0xa0).unwrap();
     Owner::new(node, incarnation)
-}
-
-pub(super) fn log_status(leader: Option<NodeId>) -> LogStatus {
-    let groups = vec![GroupStatus {
-        group: GroupId::new(0),
-        leader,
-        voters: [1, 2, 3].map(NodeId::new).to_vec(),
-        committed: 42,
-        silent: Vec::new(),
-        full: Vec::new(),
-        behind: Vec::new(),
-        round_trips: [].into(),
-    }];
-    LogStatus {
-        groups,
-        members: Vec::new(),
-        newest_member: None,
-    }
 }

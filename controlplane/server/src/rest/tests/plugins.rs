@@ -4,20 +4,20 @@ use axum::body::Body;
 use axum::http::Request;
 use serde_json::{Value, json};
 use tenure_control_model::{
-    Change, NodeReport, OperationState, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId, Refusal, Write,
+    Change, ClusterState, NodeReport, OperationState, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId, Refusal, Write,
 };
-use tenure_control_store::{Page, Store};
+use tenure_control_store::Store;
 use tenure_plugin_abi::MODULE_BYTES_MAX;
 use tenure_types::NodeId;
 
-use super::platform::{PASSWORD, Reply, TestPlatform};
+use super::platform::{PASSWORD, Reply, SHOP, TestPlatform};
 use super::store::{Fate, is_audit};
 use crate::operations::plugins::AttachPlugin;
 use crate::service::concurrency::MODULES_PER_CALLER_MAX;
 use crate::service::{CHECKS_MAX, MODULES_MAX};
+use crate::testing::ALL_ROWS;
 
 const PLUGINS: &str = "/v1/tenants/demo/plugins";
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 const RATELIMIT: &str = "/v1/tenants/demo/clusters/shop/plugins/ratelimit";
 
 fn manifest(name: &str, version: &str) -> Value {
@@ -47,15 +47,12 @@ async fn push_as(
     platform.raw(request.body(body.into()).unwrap()).await
 }
 
+async fn push_to(platform: &TestPlatform, path: &str, body: impl Into<Body>) -> Reply {
+    push_as(platform, path, "application/wasm", &[], body).await
+}
+
 pub(super) async fn push(platform: &TestPlatform, name: &str, version: &str) -> Reply {
-    push_as(
-        platform,
-        PLUGINS,
-        "application/wasm",
-        &[],
-        module(&manifest(name, version)),
-    )
-    .await
+    push_to(platform, PLUGINS, module(&manifest(name, version))).await
 }
 
 pub(super) async fn attach(platform: &TestPlatform, name: &str, version: &str) -> Reply {
@@ -77,13 +74,6 @@ async fn kinds_of_events(platform: &TestPlatform) -> Vec<String> {
     kinds
 }
 
-fn all() -> Page {
-    Page {
-        after: None,
-        rows_max: 1000,
-    }
-}
-
 #[tokio::test]
 async fn a_module_is_stored_unchanged_and_the_same_bytes_are_the_same_plugin() {
     let platform = TestPlatform::new().await;
@@ -103,7 +93,7 @@ async fn a_module_is_stored_unchanged_and_the_same_bytes_are_the_same_plugin() {
         pushed.body,
         "a read returns the same as the response"
     );
-    let stored = platform.store.plugins(tenant, None, &all()).await.unwrap();
+    let stored = platform.store.plugins(tenant, None, &ALL_ROWS).await.unwrap();
     let bytes = module(&manifest("ratelimit", "1.0.0"));
     assert_eq!(platform.store.module(stored[0].id).await.unwrap(), Some(bytes.clone()));
     assert_eq!(stored[0].bytes, bytes.len() as u64);
@@ -113,20 +103,19 @@ async fn a_module_is_stored_unchanged_and_the_same_bytes_are_the_same_plugin() {
     assert_eq!(again.header("location"), "");
     let mut other = manifest("ratelimit", "1.0.0");
     other["description"] = json!("limits other rates");
-    let refused = push_as(&platform, PLUGINS, "application/wasm", &[], module(&other)).await;
+    let refused = push_to(&platform, PLUGINS, module(&other)).await;
     assert_eq!(
         refused.is(),
         (409, "already-exists"),
         "the bytes of a version never change"
     );
-    assert_eq!(platform.store.plugins(tenant, None, &all()).await.unwrap().len(), 1);
+    assert_eq!(platform.store.plugins(tenant, None, &ALL_ROWS).await.unwrap().len(), 1);
     assert_eq!(kinds_of_events(&platform).await, ["plugin-pushed"]);
 }
 
 #[tokio::test]
 async fn plugins_are_listed_by_age_and_by_name_without_their_manifests() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     for (name, version) in [("ratelimit", "1.0.0"), ("counter", "1.0.0"), ("ratelimit", "1.1.0")] {
         assert_eq!(push(&platform, name, version).await.status, 201);
     }
@@ -173,7 +162,7 @@ async fn an_invalid_module_is_refused_with_the_reason() {
     ];
     for (bytes, reason) in cases {
         for path in [PLUGINS.to_owned(), format!("{PLUGINS}?dry_run=true")] {
-            let refused = push_as(&platform, &path, "application/wasm", &[], bytes.clone()).await;
+            let refused = push_to(&platform, &path, bytes.clone()).await;
             assert_eq!(refused.is(), (422, "unfit"), "{}", refused.text);
             assert!(
                 refused.body["detail"].as_str().unwrap().contains(reason),
@@ -182,38 +171,37 @@ async fn an_invalid_module_is_refused_with_the_reason() {
             );
         }
     }
-    let empty = push_as(&platform, PLUGINS, "application/wasm", &[], Body::empty()).await;
+    let empty = push_to(&platform, PLUGINS, Body::empty()).await;
     assert_eq!(empty.is(), (400, "malformed"));
     for content_type in ["application/json", "", "application/wasmx"] {
         let bytes = module(&manifest("a", "1.0.0"));
         let refused = push_as(&platform, PLUGINS, content_type, &[], bytes).await;
         assert_eq!(refused.is(), (415, "unsupported-media-type"), "{content_type}");
     }
-    let unavailable = push_as(&platform, PLUGINS, "application/wasm", &[], &b"\0asmnobody"[..]).await;
+    let unavailable = push_to(&platform, PLUGINS, &b"\0asmnobody"[..]).await;
     assert_eq!(
         (unavailable.is(), unavailable.header("retry-after")),
         ((503, "check-unavailable"), "1")
     );
-    assert_eq!(platform.store.plugins(tenant, None, &all()).await.unwrap(), []);
+    assert_eq!(platform.store.plugins(tenant, None, &ALL_ROWS).await.unwrap(), []);
     assert!(kinds_of_events(&platform).await.is_empty());
 }
 
 #[tokio::test]
 async fn modules_have_a_higher_size_limit_than_other_bodies() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let mut largest = module(&manifest("a", "1.0.0"));
     largest.resize(MODULE_BYTES_MAX, b' ');
-    let taken = push_as(&platform, PLUGINS, "application/wasm", &[], largest.clone()).await;
+    let taken = push_to(&platform, PLUGINS, largest.clone()).await;
     assert_eq!(taken.status, 201, "{}", taken.text);
     largest.push(b' ');
-    let refused = push_as(&platform, PLUGINS, "application/wasm", &[], largest.clone()).await;
+    let refused = push_to(&platform, PLUGINS, largest.clone()).await;
     assert_eq!(refused.is(), (413, "too-large"));
     let chunks = largest
         .chunks(65_536)
         .map(|chunk| Ok::<_, std::io::Error>(chunk.to_vec()));
     let stream = futures::stream::iter(chunks.collect::<Vec<_>>());
-    let refused = push_as(&platform, PLUGINS, "application/wasm", &[], Body::from_stream(stream)).await;
+    let refused = push_to(&platform, PLUGINS, Body::from_stream(stream)).await;
     assert_eq!(refused.is(), (413, "too-large"));
     let refused = push_as(&platform, "/v1/tenants", "application/json", &[], vec![b' '; 70_000]).await;
     assert_eq!(refused.is(), (413, "too-large"));
@@ -224,21 +212,14 @@ async fn a_dry_run_checks_a_module_and_stores_nothing() {
     let platform = TestPlatform::new().await;
     let tenant = platform.tenant("demo").await;
     let path = format!("{PLUGINS}?dry_run=true");
-    let dry = push_as(
-        &platform,
-        &path,
-        "application/wasm",
-        &[],
-        module(&manifest("a", "1.0.0")),
-    )
-    .await;
+    let dry = push_to(&platform, &path, module(&manifest("a", "1.0.0"))).await;
     assert_eq!(
         (dry.status.as_u16(), dry.body["name"].as_str()),
         (200, Some("a")),
         "{}",
         dry.text
     );
-    assert_eq!(platform.store.plugins(tenant, None, &all()).await.unwrap(), []);
+    assert_eq!(platform.store.plugins(tenant, None, &ALL_ROWS).await.unwrap(), []);
     assert!(kinds_of_events(&platform).await.is_empty());
     assert_eq!(push(&platform, "a", "1.0.0").await.status, 201);
 }
@@ -258,11 +239,11 @@ async fn concurrent_pushes_of_one_version_store_one_module() {
                 Fate::Apply
             }
         });
-        let reply = push_as(&platform, PLUGINS, "application/wasm", &[], bytes).await;
+        let reply = push_to(&platform, PLUGINS, bytes).await;
         platform.store.stop_intercepting();
         assert_eq!(reply.is(), expected, "{}", reply.text);
     }
-    assert_eq!(platform.store.plugins(tenant, None, &all()).await.unwrap().len(), 2);
+    assert_eq!(platform.store.plugins(tenant, None, &ALL_ROWS).await.unwrap().len(), 2);
 }
 
 fn plugin_of(platform: &TestPlatform, tenant: tenure_control_model::TenantKey, version: &str, bytes: &[u8]) -> Plugin {
@@ -293,19 +274,12 @@ async fn the_limit_of_plugins_is_checked_before_the_module() {
         writes: writes.collect(),
     };
     platform.store.apply(change).await.unwrap();
-    let refused = push_as(&platform, PLUGINS, "application/wasm", &[], &b"no module"[..]).await;
+    let refused = push_to(&platform, PLUGINS, &b"no module"[..]).await;
     assert_eq!(refused.is(), (409, "quota-exceeded"));
     let reached = "the tenant has 3 plugin versions, and its quota plugins_max is 3";
-    assert!(refused.text.contains(reached), "{}", refused.text);
+    refused.assert_contains(reached);
     platform.tenant("other").await;
-    let of_other = push_as(
-        &platform,
-        &PLUGINS.replace("demo", "other"),
-        "application/wasm",
-        &[],
-        &b"no module"[..],
-    )
-    .await;
+    let of_other = push_to(&platform, &PLUGINS.replace("demo", "other"), &b"no module"[..]).await;
     assert_eq!(of_other.is().1, "unfit", "a neighbour gets as far as the check");
     assert_eq!(
         platform.delete(&format!("{PLUGINS}/a/versions/1.0.1")).await.status,
@@ -316,8 +290,7 @@ async fn the_limit_of_plugins_is_checked_before_the_module() {
 
 #[tokio::test]
 async fn the_number_of_modules_in_memory_and_in_checks_is_limited() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let permits = platform
         .rest
         .service
@@ -360,8 +333,7 @@ async fn the_number_of_modules_in_memory_and_in_checks_is_limited() {
 
 #[tokio::test]
 async fn a_plugin_is_attached_swapped_and_detached_by_operations() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     push(&platform, "ratelimit", "1.0.0").await;
     push(&platform, "ratelimit", "1.1.0").await;
     let before = platform.world().await;
@@ -430,8 +402,7 @@ async fn a_plugin_is_attached_swapped_and_detached_by_operations() {
 
 #[tokio::test]
 async fn a_detach_ends_the_attachment_of_the_same_plugin_and_waits_for_that_of_another() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     for name in ["ratelimit", "counter"] {
         push(&platform, name, "1.0.0").await;
     }
@@ -446,8 +417,7 @@ async fn a_detach_ends_the_attachment_of_the_same_plugin_and_waits_for_that_of_a
 
 #[tokio::test]
 async fn attaching_the_same_version_again_only_waits_for_the_nodes() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     push(&platform, "ratelimit", "1.0.0").await;
     attach(&platform, "ratelimit", "1.0.0").await;
     platform.finish().await;
@@ -467,8 +437,7 @@ async fn attaching_the_same_version_again_only_waits_for_the_nodes() {
 
 #[tokio::test]
 async fn only_existing_versions_can_be_attached_and_only_detached_ones_deleted() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     push(&platform, "ratelimit", "1.0.0").await;
     for (name, version, missing) in [
         ("ratelimit", "9.0.0", "ratelimit@9.0.0"),
@@ -476,7 +445,7 @@ async fn only_existing_versions_can_be_attached_and_only_detached_ones_deleted()
     ] {
         let refused = attach(&platform, name, version).await;
         assert_eq!(refused.is(), (404, "not-found"));
-        assert!(refused.text.contains(missing), "{}", refused.text);
+        refused.assert_contains(missing);
     }
     for (body, field) in [
         (json!({"version": "1.0"}), "/version"),
@@ -494,17 +463,13 @@ async fn only_existing_versions_can_be_attached_and_only_detached_ones_deleted()
     let elsewhere = "/v1/tenants/demo/clusters/none/plugins/ratelimit";
     let body = json!({"version": "1.0.0"});
     let refused = platform.send("PUT", elsewhere, &platform.owner, &[], Some(&body)).await;
-    assert!(refused.text.contains("there is no cluster"), "{}", refused.text);
+    refused.assert_contains("there is no cluster");
     attach(&platform, "ratelimit", "1.0.0").await;
     platform.finish().await;
     let path = format!("{PLUGINS}/ratelimit/versions/1.0.0");
     let refused = platform.delete(&path).await;
     assert_eq!(refused.is(), (409, "in-use"));
-    assert!(
-        refused.text.contains("clusters run ratelimit@1.0.0: shop"),
-        "{}",
-        refused.text
-    );
+    refused.assert_contains("clusters run ratelimit@1.0.0: shop");
     platform.delete(RATELIMIT).await;
     platform.finish().await;
     assert_eq!(platform.delete(&path).await.status, 204);
@@ -514,28 +479,16 @@ async fn only_existing_versions_can_be_attached_and_only_detached_ones_deleted()
 
 #[tokio::test]
 async fn a_cluster_must_be_active_and_has_a_limited_number_of_plugins() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     push(&platform, "ratelimit", "1.0.0").await;
-    let body = json!({"name": "shop", "password": PASSWORD});
-    platform.post("/v1/tenants/demo/clusters", &body).await;
+    platform.post_cluster("shop").await;
     assert_eq!(
         attach(&platform, "ratelimit", "1.0.0").await.is(),
         (409, "operation-in-progress")
     );
     platform.finish().await;
     assert_eq!(attach(&platform, "ratelimit", "1.0.0").await.is(), (409, "not-active"));
-    let cluster = platform.world().await.clusters[0].clone();
-    let active = tenure_control_model::Cluster {
-        state: tenure_control_model::ClusterState::Active,
-        ..cluster.clone()
-    };
-    platform
-        .put(Write::PutCluster(
-            active,
-            tenure_control_model::Expect::Revision(cluster.revision),
-        ))
-        .await;
+    platform.put_shop(|shop| shop.state = ClusterState::Active).await;
     for number in 0..PLUGINS_OF_CLUSTER_MAX {
         let name = format!("p{number}");
         push(&platform, &name, "1.0.0").await;
@@ -544,7 +497,7 @@ async fn a_cluster_must_be_active_and_has_a_limited_number_of_plugins() {
     }
     let refused = attach(&platform, "ratelimit", "1.0.0").await;
     assert_eq!(refused.is(), (409, "too-many-plugins"));
-    assert!(refused.text.contains("16 plugins"), "{}", refused.text);
+    refused.assert_contains("16 plugins");
     push(&platform, "p0", "1.0.1").await;
     assert_eq!(
         attach(&platform, "p0", "1.0.1").await.status,
@@ -555,8 +508,7 @@ async fn a_cluster_must_be_active_and_has_a_limited_number_of_plugins() {
 
 #[tokio::test]
 async fn attaching_respects_if_match_and_idempotency_keys() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     push(&platform, "ratelimit", "1.0.0").await;
     let etag = platform.get(SHOP).await.header("etag").to_owned();
     let body = json!({"version": "1.0.0"});
@@ -585,19 +537,9 @@ async fn attaching_respects_if_match_and_idempotency_keys() {
             .status,
         412
     );
-    let pushed = |key: &'static str| {
-        let bytes = module(&manifest("b", "1.0.0"));
-        let platform = &platform;
-        async move {
-            push_as(
-                platform,
-                PLUGINS,
-                "application/wasm",
-                &[("idempotency-key", key)],
-                bytes,
-            )
-            .await
-        }
+    let pushed = async |key| {
+        let (headers, bytes) = ([("idempotency-key", key)], module(&manifest("b", "1.0.0")));
+        push_as(&platform, PLUGINS, "application/wasm", &headers, bytes).await
     };
     let (first, second) = (pushed("two").await, pushed("two").await);
     assert_eq!((first.status.as_u16(), second.status.as_u16()), (201, 201));
@@ -612,21 +554,14 @@ async fn attaching_respects_if_match_and_idempotency_keys() {
 
 #[tokio::test]
 async fn a_cluster_shows_on_which_nodes_a_plugin_does_not_run_and_why() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     push(&platform, "ratelimit", "1.0.0").await;
     attach(&platform, "ratelimit", "1.0.0").await;
     platform.finish().await;
     platform.report_all(NodeId::new(1)).await;
     let world = platform.world().await;
-    let (tenant, reports) = (world.tenants[0].number, world.reports);
-    let report = |node: u64| {
-        reports
-            .iter()
-            .find(|report| report.node == NodeId::new(node))
-            .unwrap()
-            .clone()
-    };
+    let tenant = world.tenants[0].number;
+    let report = |node: u64| world.last_report(NodeId::new(node)).unwrap().clone();
     let mut quarantined: NodeReport = report(1);
     quarantined.plugins[0].quarantined = Some("it trapped".to_owned());
     platform.put(Write::PutReport(quarantined)).await;
@@ -671,13 +606,12 @@ fn plugins_in(reply: &Reply) -> Vec<&str> {
 
 /// Returns a platform whose `shop` runs `ratelimit`, and has the eviction policy `gdsf`. `sieve` is another policy.
 async fn with_two_plugins() -> TestPlatform {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     push(&platform, "ratelimit", "1.0.0").await;
     for name in ["gdsf", "sieve"] {
         let policy =
             json!({"name": name, "version": "1.0.0", "kind": "evict", "description": "evicts", "policy": "scorer"});
-        let pushed = push_as(&platform, PLUGINS, "application/wasm", &[], module(&policy)).await;
+        let pushed = push_to(&platform, PLUGINS, module(&policy)).await;
         assert_eq!(pushed.status, 201, "{}", pushed.text);
     }
     attach(&platform, "ratelimit", "1.0.0").await;
@@ -741,11 +675,7 @@ async fn a_deleted_cluster_is_not_restored_without_its_plugins_silently() {
         204
     );
     let refused = platform.restore_as("shop", json!({"cluster": "shop"})).await;
-    assert!(
-        refused.text.contains("which the deleted cluster ran: push it again"),
-        "{}",
-        refused.text
-    );
+    refused.assert_contains("which the deleted cluster ran: push it again");
     push(&platform, "ratelimit", "1.0.0").await;
     assert_eq!(
         plugins_in(&platform.restore_as("shop", json!({"cluster": "shop"})).await),
@@ -755,8 +685,7 @@ async fn a_deleted_cluster_is_not_restored_without_its_plugins_silently() {
 
 #[tokio::test]
 async fn a_built_in_plugin_is_copied_to_the_tenant_when_it_is_first_attached() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let items = async |query: &str| platform.get(&format!("{PLUGINS}{query}")).await.body["items"].clone();
     let version = format!("{PLUGINS}/bloom/versions/1.0.0");
     assert_eq!(items("?built_in=true").await[0]["commands"], json!(["BF.TAKE"]));
@@ -791,12 +720,11 @@ async fn a_built_in_plugin_is_copied_to_the_tenant_when_it_is_first_attached() {
 
 #[tokio::test]
 async fn two_plugins_of_a_cluster_cannot_have_the_same_command() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     push(&platform, "bf", "1.0.0").await;
     assert_eq!(attach(&platform, "bf", "1.0.0").await.status, 202);
     platform.finish().await;
     let refused = attach(&platform, "bloom", "1.0.0").await;
     assert_eq!(refused.is(), (409, "in-use"));
-    assert!(refused.text.contains("BF.TAKE from plugin bf"), "{}", refused.text);
+    refused.assert_contains("BF.TAKE from plugin bf");
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tenure_control_model::{Expect, PortRange, RestingPort, Write};
 
-use super::fleet::{CLUSTERS, Fleet};
-use super::platform::{PASSWORD, Reply};
+use super::fleet::Fleet;
+use super::platform::{CLUSTERS, PASSWORD, Reply};
 
 const RESTING: &str = "/v1/admin/resting-ports";
 const FREE: &str = "/v1/admin/resting-ports/free";
@@ -95,12 +95,7 @@ async fn no_way_of_giving_up_a_port_passes_it_to_another_tenant() {
             .await;
         assert!(old.is_disjoint(&new), "{name}: {old:?} {new:?}");
         let listed = fleet.get(&format!("{RESTING}?tenant=demo")).await;
-        assert_eq!(
-            listed.body["items"].as_array().unwrap().len(),
-            resting,
-            "{name}: {}",
-            listed.text
-        );
+        assert_eq!(listed.items().len(), resting, "{name}: {}", listed.text);
     }
 }
 
@@ -168,11 +163,7 @@ async fn a_rest_ends_only_long_after_the_tenant_was_deleted() {
         .after(RestingPort::REST.saturating_sub(Duration::from_secs(2)))
         .await;
     let refused = fleet.request("demo", "shop", everywhere()).await;
-    assert!(
-        refused.text.contains("other tenants have left 3 ports"),
-        "{}",
-        refused.text
-    );
+    refused.assert_contains("other tenants have left 3 ports");
     fleet.second().await;
     assert_eq!(fleet.request("red", "shop", everywhere()).await.is(), (202, ""));
 }
@@ -199,13 +190,13 @@ async fn an_operator_frees_the_ports_that_meet_all_conditions() {
         ("", json!({"port": 7501, "older_than_seconds": 100}), 3),
     ] {
         assert_eq!(fleet.request("red", "shop", everywhere()).await.code(), "no-capacity");
-        assert!(fleet.get("/v1/status").await.text.contains("FewPorts"));
+        fleet.get("/v1/status").await.assert_contains("FewPorts");
         let freed = fleet.post(&format!("{FREE}{options}"), &body).await;
         assert_eq!(freed.body["ports"].as_array().unwrap().len(), count, "{body}");
     }
     assert_eq!(fleet.request("red", "shop", everywhere()).await.is(), (202, ""));
     assert!(!fleet.get("/v1/status").await.text.contains("FewPorts"));
-    assert!(fleet.get("/v1/events?tenant=demo").await.text.contains("ports-freed"));
+    fleet.get("/v1/events?tenant=demo").await.assert_contains("ports-freed");
 }
 
 #[tokio::test]

@@ -54,8 +54,7 @@ async fn no_request_causes_an_internal_error() {
     let seed = std::env::var("TENURE_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("TENURE_SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     for _ in 0..REQUESTS {
         let request = request(&mut rng, &platform.owner);
         let text = format!("{request:?}");

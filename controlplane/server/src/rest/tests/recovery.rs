@@ -8,22 +8,20 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use tenure_control_model::{Change, Expect, Plugin, Recalled, Recovery, Shard, StreamSeen, World, Write};
-use tenure_control_store::{Counter, Page, Store};
+use tenure_control_store::{Counter, Store};
 use tenure_log::{Create, Log};
 use tenure_types::{Clock, NodeId, TenantId, Timeline};
 use tenure_wire::control_v1 as wire;
 use tokio::sync::watch;
 
-use super::fleet::{CLUSTERS, Fleet, reconcilers};
-use super::platform::PASSWORD;
+use super::fleet::{Fleet, reconcilers};
+use super::platform::{CLUSTERS, PASSWORD, SHOP};
 use super::plugins::{attach, push};
 use crate::desired::desired;
 use crate::reconcile::Reconcilers;
-use crate::testing::TestDatabase;
+use crate::testing::{ALL_ROWS, TestDatabase};
 use crate::timeline::begin_recovery;
 use crate::{Observed, is_superseded};
-
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 
 /// Control plane that is recovered from `backup`, while nodes and log have the state of a fleet.
 struct Recovered {
@@ -62,17 +60,17 @@ impl Recovered {
         }
     }
 
+    async fn apply(&self, change: impl Into<Change>) {
+        self.database.store.apply(change.into()).await.unwrap();
+    }
+
     /// Returns the state of a node as this world had it.
     async fn answer(&self, node: u64, world: &World) {
         let (node, desired) = (
             NodeId::new(node),
             desired(world, NodeId::new(node)).encode_to_vec().into(),
         );
-        self.database
-            .store
-            .apply(Write::PutRecalled(Recalled { node, desired }).into())
-            .await
-            .unwrap();
+        self.apply(Write::PutRecalled(Recalled { node, desired })).await;
     }
 
     async fn answer_all(&self) {
@@ -117,19 +115,7 @@ impl Recovered {
     }
 
     async fn events(&self, kind: &str) -> Vec<String> {
-        let events = self
-            .database
-            .store
-            .events(
-                None,
-                None,
-                &Page {
-                    after: None,
-                    rows_max: 1000,
-                },
-            )
-            .await
-            .unwrap();
+        let events = self.database.store.events(None, None, &ALL_ROWS).await.unwrap();
         events
             .into_iter()
             .rev()
@@ -229,12 +215,7 @@ async fn a_recovery_waits_for_every_node_until_that_is_abandoned() {
                 abandons_missing: true,
                 ..recovery
             });
-            recovered
-                .database
-                .store
-                .apply(Write::PutRecovery(recovery).into())
-                .await
-                .unwrap();
+            recovered.apply(Write::PutRecovery(recovery)).await;
             let world = recovered.run().await.unwrap();
             let resting = Vec::from_iter(world.resting_ports_of(world.tenants[0].id).map(|row| row.port));
             let of_replica = lost.members_of_cluster(lost.clusters[1].id).next().unwrap().port;
@@ -264,12 +245,7 @@ async fn a_recovery_waits_for_the_module_of_a_newer_plugin() {
         .await
         .unwrap()
         .unwrap();
-    recovered
-        .database
-        .store
-        .apply(Write::AddPlugin(plugin, vec![0]).into())
-        .await
-        .unwrap();
+    recovered.apply(Write::AddPlugin(plugin, vec![0])).await;
     recovered.ends_without_changes().await;
 }
 
@@ -287,12 +263,7 @@ async fn a_cluster_whose_deletion_was_not_complete_keeps_its_data() {
 async fn a_cluster_that_the_log_lacks_is_kept_while_nodes_have_it_or_it_is_being_created() {
     let (mut fleet, _) = with_shop(1).await;
     fleet.report_snapshotter().await;
-    fleet
-        .post(
-            CLUSTERS,
-            &json!({"name": "copy", "password": PASSWORD, "restore": {"cluster": "shop"}}),
-        )
-        .await;
+    fleet.restore_as("copy", json!({"cluster": "shop"})).await;
     let backup = fleet.world().await;
     fleet.create("newer", 1, 1, 256).await;
     let mut recovered = Recovered::new(&backup, &fleet).await;
@@ -312,13 +283,7 @@ async fn during_a_recovery_nothing_changes_but_keys_and_plugins() {
     fleet.detail_after(20, &deleting).await;
     assert_eq!(fleet.operation(&deleting).await["state"], "PENDING");
     let refused = (503, "database-behind");
-    assert_eq!(
-        fleet
-            .post(CLUSTERS, &json!({"name": "new", "password": PASSWORD}))
-            .await
-            .is(),
-        refused
-    );
+    assert_eq!(fleet.post_cluster("new").await.is(), refused);
     assert_eq!(fleet.post("/v1/tenants", &json!({"name": "acme"})).await.is(), refused);
     assert_eq!(push(&fleet, "ratelimit", "1.0.0").await.is(), (201, ""));
 }
@@ -426,14 +391,8 @@ async fn any_backup_leads_to_the_states_that_the_nodes_have() {
             .operations
             .iter()
             .map(|operation| Write::PutOperation(operation.clone(), Expect::Absent));
-        recovered
-            .database
-            .store
-            .apply(Change {
-                writes: writes.collect(),
-            })
-            .await
-            .unwrap();
+        let writes = writes.collect();
+        recovered.apply(Change { writes }).await;
         recovered.answer_all().await;
         recovered
             .answer(
@@ -498,7 +457,7 @@ async fn users_that_a_node_has_from_the_log_are_adopted_whatever_the_age_of_the_
             node,
             desired: state.encode_to_vec().into(),
         });
-        recovered.database.store.apply(answer.into()).await.unwrap();
+        recovered.apply(answer).await;
         assert_eq!(recovered.run().await.unwrap().clusters[0].users, users);
     }
 }

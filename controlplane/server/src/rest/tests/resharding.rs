@@ -7,13 +7,10 @@ use tenure_control_model::{Expect, Phase, Shard, SlotRange, Write};
 use tenure_log::{Create, Log};
 use tenure_types::{Clock, StreamId, TenantId, WallTime};
 
-use super::fleet::{CLUSTERS, Fleet};
-use super::platform::{PASSWORD, Reply};
+use super::fleet::Fleet;
+use super::platform::{CLUSTERS, MIB, PASSWORD, Reply, SHOP};
 use crate::desired::desired;
 use crate::text::time;
-
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
-const MIB: u64 = 1 << 20;
 
 impl Fleet {
     /// Starts with the cluster `shop`, which has two shards of 256 MiB with a replica each.
@@ -373,13 +370,10 @@ async fn an_address_on_a_node_without_room_redirects_and_the_tenant_is_told() {
         .retired
         .remove(0);
     assert_eq!((old.position, old.replicas[0].node), (Some(0), 1));
-    assert!(
-        fleet
-            .get("/v1/events")
-            .await
-            .text
-            .contains("data-1 can take no new shard beside demo/shop/0001")
-    );
+    fleet
+        .get("/v1/events")
+        .await
+        .assert_contains("data-1 can take no new shard beside demo/shop/0001");
 }
 
 #[tokio::test]
@@ -460,13 +454,10 @@ async fn a_moment_is_restored_from_the_shards_that_had_its_slots() {
 
     fleet.pass(Duration::from_secs(25 * 3600)).await;
     let late = json!({"name": "e", "password": PASSWORD, "restore": {"cluster": "shop", "at": time(moments[1])}});
-    assert!(
-        fleet
-            .post(CLUSTERS, &late)
-            .await
-            .text
-            .contains("can be restored to any time from")
-    );
+    fleet
+        .post(CLUSTERS, &late)
+        .await
+        .assert_contains("can be restored to any time from");
 }
 
 #[tokio::test]

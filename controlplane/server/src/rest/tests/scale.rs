@@ -15,8 +15,7 @@ struct Settled(TestPlatform, Reconcilers);
 
 impl Settled {
     async fn with_clusters(count: u16) -> Self {
-        let platform = TestPlatform::new().await;
-        platform.shop().await;
+        let platform = TestPlatform::with_shop().await;
         let reconcilers = Reconcilers::new(platform.shared.clone(), watch::channel(None).0, watch::channel(None).0);
         let mut settled = Self(platform, reconcilers);
         settled.settle().await;

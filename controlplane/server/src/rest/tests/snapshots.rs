@@ -9,14 +9,12 @@ use tenure_control_model::{
 };
 use tenure_types::{Clock, Epoch, Lsn, NodeId, WallTime};
 
-use super::platform::{PASSWORD, TestPlatform, owner_of};
-use super::store::{Fate, is_audit};
+use super::platform::{CLUSTERS, PASSWORD, SHOP, TestPlatform, owner_of};
+use super::store::is_audit;
 use crate::operations::create_snapshots::CreateSnapshots;
 use crate::testing::create_stream;
 use crate::text::time;
 
-const CLUSTERS: &str = "/v1/tenants/demo/clusters";
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 const SNAPSHOTS: &str = "/v1/tenants/demo/clusters/shop/snapshots";
 
 impl TestPlatform {
@@ -55,18 +53,15 @@ impl TestPlatform {
     }
 
     pub(super) async fn put_shop(&self, change: impl FnOnce(&mut Cluster)) {
-        let before = self.world().await.clusters.remove(0);
-        let mut cluster = before.clone();
+        let mut cluster = self.world().await.clusters.remove(0);
         change(&mut cluster);
-        self.put(Write::PutCluster(cluster, Expect::Revision(before.revision)))
-            .await;
+        self.put(Write::cluster(cluster)).await;
     }
 }
 
 /// Creates the active cluster `shop` with two shards.
 async fn shop_of_two() -> TestPlatform {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let body = json!({"name": "shop", "shards": 2, "replicas": 0, "memory_bytes": 1 << 21, "tls": false,
                       "eviction_policy": "allkeys-lru", "restore_window_seconds": 7200, "password": PASSWORD});
     assert_eq!(platform.post(CLUSTERS, &body).await.status, 202);
@@ -118,8 +113,7 @@ async fn snapshots_are_listed_newest_first_with_the_common_restorable_range() {
 
 #[tokio::test]
 async fn only_one_request_for_snapshots_runs_at_a_time_and_blocks_no_other_operation() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let asked = platform.send("POST", SNAPSHOTS, &platform.owner, &[], None).await;
     assert_eq!(asked.status, 202, "{}", asked.text);
     let operation = &asked.body["operation"];
@@ -208,7 +202,7 @@ async fn a_restored_cluster_has_the_state_of_its_source_at_the_request() {
 
     let refused = platform.delete(SHOP).await;
     assert_eq!(refused.is(), (409, "in-use"), "{}", refused.text);
-    assert!(refused.text.contains("copy"), "{}", refused.text);
+    refused.assert_contains("copy");
 
     // Explicit fields override the source. A restored cluster that is not active yet can be deleted.
     let mut body = restore(json!({"cluster": "shop", "at": time(platform.ago(60))}));
@@ -225,12 +219,7 @@ async fn a_restored_cluster_has_the_state_of_its_source_at_the_request() {
         .rfind(|shard| shard.cluster == world.clusters[2].id)
         .unwrap();
     assert_eq!(last.beginning.moments()[0].at, platform.ago(60));
-    let waits = platform
-        .post(
-            CLUSTERS,
-            &json!({"name": "third", "password": PASSWORD, "restore": {"cluster": "copy"}}),
-        )
-        .await;
+    let waits = platform.restore_as("third", json!({"cluster": "copy"})).await;
     assert_eq!(waits.is(), (409, "not-active"));
     for copy in ["copy", "other"] {
         assert_eq!(platform.delete(SHOP).await.is(), (409, "in-use"), "{copy}");
@@ -434,8 +423,7 @@ async fn a_cluster_can_be_restored_to_existing_lsns() {
 
 #[tokio::test]
 async fn only_files_in_the_import_folder_can_be_restored() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     for name in [
         "",
         "/a.rdb",
@@ -469,10 +457,7 @@ async fn only_files_in_the_import_folder_can_be_restored() {
 async fn a_database_failure_leaves_no_partial_request() {
     let platform = shop_of_two().await;
     let before = platform.world().await;
-    platform.store.intercept(|change| match is_audit(change) {
-        true => Fate::Apply,
-        false => Fate::Fail,
-    });
+    platform.store.fail_if(|change| !is_audit(change));
     for (path, body) in [(CLUSTERS, restore(json!({"cluster": "shop"}))), (SNAPSHOTS, json!({}))] {
         assert_eq!(
             platform.post(path, &body).await.is(),

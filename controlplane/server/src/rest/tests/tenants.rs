@@ -85,7 +85,7 @@ async fn a_tenant_gets_clusters_only_within_its_quotas_and_cannot_raise_them() {
     let refused = create("demo", "two", 2).await;
     let detail =
         "the tenant has 4 primaries and replicas, and its quota replicas_max is 6, but the request needs 4 more";
-    assert!(refused.text.contains(detail), "{}", refused.text);
+    refused.assert_contains(detail);
     assert_eq!(create("other", "two", 2).await.status, 202);
     // Each of these shards reserves 4 MiB.
     for (memory_mib, status) in [(23, 409), (24, 202)] {
@@ -102,13 +102,7 @@ async fn a_tenant_gets_clusters_only_within_its_quotas_and_cannot_raise_them() {
         json!({"name": "clusters_max", "max": 1, "used": 2})
     );
     let refused = create("demo", "three", 1).await;
-    assert!(
-        refused
-            .text
-            .contains("the tenant has 2 clusters, and its quota clusters_max is 1"),
-        "{}",
-        refused.text
-    );
+    refused.assert_contains("the tenant has 2 clusters, and its quota clusters_max is 1");
     assert_eq!(create("other", "three", 1).await.status, 202);
 }
 
@@ -128,8 +122,7 @@ async fn a_tenant_can_be_deleted_only_without_clusters() {
     let platform = TestPlatform::new().await;
     let demo = platform.tenant("demo").await;
     let token = platform.key(Some(demo), Role::Owner).await;
-    let body = json!({"name": "shop", "password": PASSWORD});
-    assert_eq!(platform.post("/v1/tenants/demo/clusters", &body).await.status, 202);
+    assert_eq!(platform.post_cluster("shop").await.status, 202);
     assert_eq!(platform.delete("/v1/tenants/demo").await.is(), (409, "in-use"));
     assert_eq!(
         platform.send("GET", "/v1/whoami", &token, &[], None).await.body["key"]["tenant"],

@@ -63,6 +63,12 @@ impl Served {
         }
     }
 
+    /// Stops the server, and waits for its end.
+    async fn stop(self) {
+        self.stop.send(()).unwrap();
+        ended(self.server).await;
+    }
+
     async fn connect(&self) -> TlsStream<TcpStream> {
         self.try_connect().await.unwrap()
     }
@@ -72,6 +78,11 @@ impl Served {
         let name = ServerName::try_from("localhost").unwrap();
         self.connector.connect(name, socket).await
     }
+}
+
+/// Waits until a server has ended without an error.
+async fn ended(server: JoinHandle<Result<(), RestError>>) {
+    tokio::time::timeout(BOUND, server).await.unwrap().unwrap().unwrap();
 }
 
 fn server_config(certificate: &CertificateDer<'static>, key: PrivateKeyDer<'static>) -> Arc<ServerConfig> {
@@ -119,12 +130,7 @@ async fn a_request_over_tls_has_its_address_in_the_audit_log() {
     assert!(answer.contains("location: /v1/tenants/demo"), "{answer}");
     let row = &platform.get("/v1/audit-log").await.body["items"][0];
     assert_eq!(row["source"], "127.0.0.1");
-    served.stop.send(()).unwrap();
-    tokio::time::timeout(BOUND, served.server)
-        .await
-        .unwrap()
-        .unwrap()
-        .unwrap();
+    served.stop().await;
 }
 
 #[tokio::test]
@@ -134,14 +140,10 @@ async fn the_server_stops_despite_open_connections() {
     let idle = served.connect().await;
     let mut half = served.connect().await;
     half.write_all(b"GET /v1/tenants HTTP/1.1\r\nhost:").await.unwrap();
-    served.stop.send(()).unwrap();
-    tokio::time::timeout(BOUND, served.server)
-        .await
-        .unwrap()
-        .unwrap()
-        .unwrap();
+    let address = served.address;
+    served.stop().await;
     drop((idle, half));
-    assert!(TcpStream::connect(served.address).await.is_err());
+    assert!(TcpStream::connect(address).await.is_err());
 }
 
 #[tokio::test]
@@ -156,12 +158,7 @@ async fn a_stop_waits_for_requests_in_flight_for_a_limited_time() {
     let served = Served::with(&platform, Duration::from_millis(200), Bounds::default());
     let mut lingers = served.connect().await;
     lingers.write_all(waiting.as_bytes()).await.unwrap();
-    served.stop.send(()).unwrap();
-    tokio::time::timeout(BOUND, served.server)
-        .await
-        .unwrap()
-        .unwrap()
-        .unwrap();
+    served.stop().await;
 
     let served = Served::start(&platform);
     let mut answered = served.connect().await;
@@ -176,11 +173,7 @@ async fn a_stop_waits_for_requests_in_flight_for_a_limited_time() {
         answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.contains("SUCCEEDED"),
         "{answer}"
     );
-    tokio::time::timeout(BOUND, served.server)
-        .await
-        .unwrap()
-        .unwrap()
-        .unwrap();
+    ended(served.server).await;
 }
 
 #[tokio::test]
@@ -192,12 +185,7 @@ async fn an_invalid_request_ends_only_its_own_connection() {
     let get = "GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     let answer = exchange(&mut served.connect().await, get).await;
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
-    served.stop.send(()).unwrap();
-    tokio::time::timeout(BOUND, served.server)
-        .await
-        .unwrap()
-        .unwrap()
-        .unwrap();
+    served.stop().await;
 }
 
 #[tokio::test]

@@ -3,24 +3,15 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tenure_control_model::{Refusal, Role, Snapshotter, Standing, Write};
+use tenure_control_model::{Role, Snapshotter, Standing, Write};
 use tenure_types::{Clock, NodeId};
 
-use super::platform::{PASSWORD, Reply, TestPlatform};
+use super::platform::{CLUSTERS, MIB, PASSWORD, Reply, SHOP, TestPlatform};
 use crate::settings::hash;
+use crate::testing::refusal;
 use crate::text::time;
 
-const CLUSTERS: &str = "/v1/tenants/demo/clusters";
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
-const MIB: u64 = 1 << 20;
-
 impl TestPlatform {
-    async fn with_shop() -> Self {
-        let platform = Self::new().await;
-        platform.shop().await;
-        platform
-    }
-
     /// Changes `shop`, and lets the operation end. Returns the cluster.
     pub(super) async fn update(&self, body: Value) -> Value {
         let reply = self.patch(SHOP, &body).await;
@@ -197,15 +188,7 @@ async fn the_operation_waits_for_nodes_then_for_replicas_then_for_evictions() {
         waits().await,
         "apply on nodes: 2 of 3 nodes have it; waiting for data-2"
     );
-    let tenant = platform.world().await.tenants[0].number;
-    let (cluster, reason) = ("shop".to_owned(), "its thread is busy".to_owned());
-    let refusal = Refusal {
-        stream: None,
-        tenant,
-        cluster,
-        reason,
-        plugin: None,
-    };
+    let refusal = refusal(None, "its thread is busy");
     platform.report_all(NodeId::new(1)).await;
     platform
         .change_report(NodeId::new(2), |report| report.refusals.push(refusal))
@@ -317,7 +300,7 @@ async fn a_moment_from_before_the_memory_was_lowered_is_restored_with_the_memory
     assert_eq!(platform.delete(SHOP).await.code(), "in-use");
     platform.finish().await;
     let refused = platform.patch(&format!("{CLUSTERS}/a"), &json!({"replicas": 2})).await;
-    assert!(refused.text.contains("its creation has failed"), "{}", refused.text);
+    refused.assert_contains("its creation has failed");
     assert_eq!(platform.delete(SHOP).await.is(), (202, ""));
 }
 
@@ -407,8 +390,7 @@ async fn tags_are_merged_select_clusters_and_need_no_operation() {
 
 #[tokio::test]
 async fn a_put_can_be_repeated_and_converges() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
+    let platform = TestPlatform::with_demo().await;
     let first = json!({"name": "shop", "password": PASSWORD, "memory_bytes": 1024 * MIB, "eviction_policy": "allkeys-lfu",
                        "mode": "cluster", "replicas": 2, "tags": {"env": "prod"}, "deletion_protection": true});
     let (one, two) = tokio::join!(platform.put_cluster(&first), platform.put_cluster(&first));

@@ -8,11 +8,10 @@ use tenure_control_model::{Cluster, Shard, Write};
 use tenure_types::{NodeId, access_digest};
 use tenure_wire::control_v1::UserChange;
 
-use super::platform::{PASSWORD, TestPlatform};
+use super::platform::{PASSWORD, SHOP, TestPlatform};
 use crate::service::Service;
 use crate::sessions::users::change;
 
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 const USERS: &str = "/v1/tenants/demo/clusters/shop/users";
 const ANN: &str = "/v1/tenants/demo/clusters/shop/users/ann";
 
@@ -124,8 +123,7 @@ async fn report_users(platform: &TestPlatform, node: u64) {
 
 #[tokio::test]
 async fn a_change_is_answered_when_each_node_has_it_or_has_lost_its_lease() {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     platform.advance(Duration::from_secs(10), &[1, 2, 3]).await;
     platform.report_all(NodeId::new(1)).await;
     for node in [1, 2] {

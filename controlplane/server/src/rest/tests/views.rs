@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tenure_control_model::{Expect, Loading, Node, NodeReport, Refusal, Replica, ReplicaState, Standing, Write};
+use tenure_control_model::{Expect, Loading, Node, NodeReport, ReplicaState, Standing, Write};
 use tenure_types::{Clock, LeaseLength, NodeId, WallTime};
 
-use super::platform::{TestPlatform, log_status};
+use super::platform::{SHOP, TestPlatform};
 use crate::observed::Observed;
-
-const SHOP: &str = "/v1/tenants/demo/clusters/shop";
+use crate::testing::{log_status, refusal};
 
 async fn conditions(platform: &TestPlatform) -> Value {
     let cluster = platform.get(SHOP).await.body;
@@ -34,18 +33,18 @@ fn healthy() -> Value {
            "UsersApplied": "True AllReplicasCurrent"})
 }
 
-fn healthy_except(changes: Value) -> Value {
+/// Checks that the conditions of `shop` are those of a healthy cluster, except for these.
+async fn assert_healthy_except(platform: &TestPlatform, changes: Value) {
     let mut all = healthy();
     for (name, value) in changes.as_object().unwrap() {
         all[name] = value.clone();
     }
-    all
+    assert_eq!(conditions(platform).await, all);
 }
 
 /// Creates the cluster `shop` with healthy replicas, and returns the nodes that host it.
 async fn shop() -> (TestPlatform, Vec<NodeId>) {
-    let platform = TestPlatform::new().await;
-    platform.shop().await;
+    let platform = TestPlatform::with_shop().await;
     let replicas = platform.world().await.replicas;
     let mut nodes: Vec<NodeId> = replicas.iter().map(|replica| replica.node).collect();
     nodes.sort();
@@ -59,6 +58,13 @@ impl TestPlatform {
         let mut observed = Observed::clone(&self.observed.borrow());
         change(&mut observed);
         self.observed.send_replace(Arc::new(observed));
+    }
+
+    /// Marks the replica on a node as leaving.
+    async fn let_replica_leave(&self, node: NodeId) {
+        let mut replica = self.world().await.replicas_on(node).next().unwrap().clone();
+        replica.state = ReplicaState::Leaving;
+        self.put(Write::replica(replica)).await;
     }
 
     /// Changes the report of a node.
@@ -83,46 +89,31 @@ async fn a_cluster_is_available_only_while_every_shard_has_a_responding_owner() 
     platform
         .change_log_state(|observed| observed.streams.get_mut(&stream).unwrap().released = true)
         .await;
-    assert_eq!(
-        conditions(&platform).await,
-        healthy_except(json!({"Available": "False NoPrimary"}))
-    );
+    assert_healthy_except(&platform, json!({"Available": "False NoPrimary"})).await;
     platform.report_all(nodes[0]).await;
     platform
         .change_log_state(|observed| observed.streams.get_mut(&stream).unwrap().owned = None)
         .await;
-    assert_eq!(
-        conditions(&platform).await,
-        healthy_except(json!({"Available": "False NoPrimary"}))
-    );
+    assert_healthy_except(&platform, json!({"Available": "False NoPrimary"})).await;
     platform.report_all(nodes[0]).await;
     platform
         .change_log_state(|observed| {
             observed.streams.get_mut(&stream).unwrap().silent = LeaseLength::from_millis(1200).unwrap().as_duration();
         })
         .await;
-    assert_eq!(
-        conditions(&platform).await,
-        healthy_except(json!({"Available": "False PrimarySilent"}))
-    );
+    assert_healthy_except(&platform, json!({"Available": "False PrimarySilent"})).await;
     platform.report_all(nodes[0]).await;
     platform
         .change_log_state(|observed| {
             observed.streams.clear();
         })
         .await;
-    assert_eq!(
-        conditions(&platform).await,
-        healthy_except(json!({"Available": "Unknown NotObserved"}))
-    );
+    assert_healthy_except(&platform, json!({"Available": "Unknown NotObserved"})).await;
     platform.report_all(nodes[0]).await;
     platform
         .change_report(nodes[0], |report| report.replicas[0].standing = Standing::Replica)
         .await;
-    assert_eq!(
-        conditions(&platform).await,
-        healthy_except(json!({"Available": "False PrimaryNotReady"}))
-    );
+    assert_healthy_except(&platform, json!({"Available": "False PrimaryNotReady"})).await;
 }
 
 #[tokio::test]
@@ -134,10 +125,7 @@ async fn silence_grows_between_answers_of_the_log() {
     let shards = platform.get(&format!("{SHOP}/shards")).await;
     assert_eq!(shards.body["items"][0]["silent_millis"], 1199);
     platform.advance(Duration::from_millis(1), &all).await;
-    assert_eq!(
-        conditions(&platform).await,
-        healthy_except(json!({"Available": "False PrimarySilent"}))
-    );
+    assert_healthy_except(&platform, json!({"Available": "False PrimarySilent"})).await;
 }
 
 #[tokio::test]
@@ -165,26 +153,17 @@ async fn a_cluster_is_durable_while_its_log_group_has_a_leader() {
     platform
         .change_log_state(|observed| observed.log = Some(log_status(None)))
         .await;
-    assert_eq!(
-        conditions(&platform).await,
-        healthy_except(json!({"Durable": "False LogWithoutLeader"}))
-    );
+    assert_healthy_except(&platform, json!({"Durable": "False LogWithoutLeader"})).await;
     let mut one_is_dead = log_status(Some(NodeId::new(1)));
     one_is_dead.groups[0].silent = vec![NodeId::new(3)];
     platform
         .change_log_state(|observed| observed.log = Some(one_is_dead))
         .await;
-    assert_eq!(
-        conditions(&platform).await,
-        healthy_except(json!({"Durable": "True LogNodeSilent"}))
-    );
+    assert_healthy_except(&platform, json!({"Durable": "True LogNodeSilent"})).await;
     let groups = platform.get("/v1/admin/log-groups").await;
     assert_eq!(groups.body["groups"][0]["silent"], json!(["log-3"]));
     platform.change_log_state(|observed| observed.log = None).await;
-    assert_eq!(
-        conditions(&platform).await,
-        healthy_except(json!({"Durable": "Unknown LogNotObserved"}))
-    );
+    assert_healthy_except(&platform, json!({"Durable": "Unknown LogNotObserved"})).await;
     assert_eq!(
         platform.get("/v1/admin/log-groups").await.is(),
         (503, "log-unavailable")
@@ -203,16 +182,10 @@ async fn replicas_that_do_not_follow_are_reported() {
         platform
             .change_report(nodes[1], |report| report.replicas[0].standing = standing)
             .await;
-        assert_eq!(
-            conditions(&platform).await,
-            healthy_except(json!({"ReplicasReady": reason}))
-        );
+        assert_healthy_except(&platform, json!({"ReplicasReady": reason})).await;
     }
     platform.change_report(nodes[1], |report| report.replicas.clear()).await;
-    assert_eq!(
-        conditions(&platform).await,
-        healthy_except(json!({"ReplicasReady": "False ReplicaNotReady"}))
-    );
+    assert_healthy_except(&platform, json!({"ReplicasReady": "False ReplicaNotReady"})).await;
     platform.report_all(nodes[0]).await;
     platform.advance(Duration::from_millis(3001), &[nodes[0].get()]).await;
     let text = conditions(&platform).await;
@@ -222,23 +195,10 @@ async fn replicas_that_do_not_follow_are_reported() {
 #[tokio::test]
 async fn a_leaving_replica_counts_as_missing() {
     let (platform, nodes) = shop().await;
-    let replica = platform
-        .world()
-        .await
-        .replicas
-        .into_iter()
-        .find(|replica| replica.node == nodes[1])
-        .unwrap();
-    let leaving = Replica {
-        state: ReplicaState::Leaving,
-        ..replica.clone()
-    };
-    platform
-        .put(Write::PutReplica(leaving, Expect::Revision(replica.revision)))
-        .await;
+    platform.let_replica_leave(nodes[1]).await;
     let expected = json!({"ReplicasReady": "False ReplicaMissing", "ZoneRedundant": "False ReplicaMissing",
                           "Scheduled": "False ReplicaMissing"});
-    assert_eq!(conditions(&platform).await, healthy_except(expected));
+    assert_healthy_except(&platform, expected).await;
     let cluster = platform.get(SHOP).await.body;
     assert_eq!(cluster["endpoints"].as_array().unwrap().len(), 1);
 }
@@ -258,10 +218,7 @@ async fn two_replicas_in_one_zone_are_not_redundant() {
     platform
         .put(Write::PutNode(moved, Expect::Revision(two.revision)))
         .await;
-    assert_eq!(
-        conditions(&platform).await,
-        healthy_except(json!({"ZoneRedundant": "False ZoneShared"}))
-    );
+    assert_healthy_except(&platform, json!({"ZoneRedundant": "False ZoneShared"})).await;
 }
 
 #[tokio::test]
@@ -305,20 +262,7 @@ async fn a_replica_has_the_role_that_its_node_reports_unless_it_is_leaving_or_lo
         .await;
     platform.change_report(nodes[0], |report| report.replicas.clear()).await;
     assert_eq!(replicas().await[0], "PENDING");
-    let replica = platform
-        .world()
-        .await
-        .replicas
-        .into_iter()
-        .find(|replica| replica.node == nodes[0])
-        .unwrap();
-    let leaving = Replica {
-        state: ReplicaState::Leaving,
-        ..replica.clone()
-    };
-    platform
-        .put(Write::PutReplica(leaving, Expect::Revision(replica.revision)))
-        .await;
+    platform.let_replica_leave(nodes[0]).await;
     assert_eq!(replicas().await[0], "LEAVING");
     platform.advance(Duration::from_secs(10), &[nodes[1].get()]).await;
     assert_eq!(replicas().await, ["LOST", "REPLICA"]);
@@ -337,18 +281,10 @@ async fn a_node_with_a_contact_in_the_future_is_not_alive() {
 #[tokio::test]
 async fn a_shard_shows_its_owner_and_the_lag_and_problems_of_its_replicas() {
     let (platform, nodes) = shop().await;
-    let world = platform.world().await;
-    let (stream, tenant) = (world.shards[0].stream, world.tenants[0].number);
+    let stream = platform.world().await.shards[0].stream;
+    let refusal = refusal(Some(stream), "port 7501 is taken");
     platform
-        .change_report(nodes[1], |report| {
-            report.refusals.push(Refusal {
-                stream: Some(stream),
-                tenant,
-                cluster: "shop".to_owned(),
-                reason: "port 7501 is taken".to_owned(),
-                plugin: None,
-            });
-        })
+        .change_report(nodes[1], |report| report.refusals.push(refusal))
         .await;
     let shard = &platform.get(&format!("{SHOP}/shards")).await.body["items"][0];
     let (first, second) = (nodes[0].get(), nodes[1].get());
