@@ -1,9 +1,9 @@
 //! Databases: each has keys of its own, and they share the memory limit, the expiry and the log.
 
 use tenure_engine::{Cursor, DatabaseNumber, Effect, Effects, Image, ImageOptions, Mode, Random, rdb};
-use tenure_types::{EvictionPolicy, WallTime};
+use tenure_types::EvictionPolicy;
 
-use crate::harness::{START_MILLIS, Shard, dump, options, run_any};
+use crate::harness::{Shard, at, dump, options, run_any};
 
 const NO_DATABASE: &str = "(error) ERR DB index is out of range";
 const NO_INTEGER: &str = "(error) ERR value is not an integer or out of range";
@@ -12,10 +12,6 @@ const SAME: &str = "(error) ERR source and destination objects are the same";
 
 fn number(number: u64) -> DatabaseNumber {
     DatabaseNumber::new(number).unwrap()
-}
-
-fn at(millis: u64) -> WallTime {
-    WallTime::from_unix_millis(START_MILLIS + millis)
 }
 
 #[test]

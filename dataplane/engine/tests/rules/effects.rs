@@ -12,7 +12,7 @@ use tenure_engine::{
 };
 use tenure_types::{Epoch, WallTime};
 
-use crate::harness::{self, dump, options};
+use crate::harness::{dump, options, primary};
 
 fn at(millis: u64) -> WallTime {
     WallTime::from_unix_millis(millis)
@@ -29,12 +29,6 @@ fn hex(bytes: &[u8]) -> String {
         write!(text, "{byte:02x}").unwrap();
         text
     })
-}
-
-fn primary() -> Image {
-    let mut image = Image::new(options());
-    image.begin_turn(at(harness::START_MILLIS), Mode::Primary);
-    image
 }
 
 /// Bytes as existing logs contain them: a change here makes these logs unreadable.

@@ -4,17 +4,7 @@ use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_engine::{CommandError, Effect, Effects, Image, Mode};
 use tenure_types::WallTime;
 
-use crate::harness::{START_MILLIS, options};
-
-fn at(millis: u64) -> WallTime {
-    WallTime::from_unix_millis(START_MILLIS + millis)
-}
-
-fn primary() -> Image {
-    let mut image = Image::new(options());
-    image.begin_turn(at(0), Mode::Primary);
-    image
-}
+use crate::harness::{at, primary};
 
 fn set(image: &mut Image, key: &str, expires_at: Option<WallTime>) {
     image

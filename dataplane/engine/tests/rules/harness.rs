@@ -11,6 +11,9 @@ use tenure_types::{EvictionPolicy, WallTime};
 /// Time at which every test begins.
 pub(crate) const START_MILLIS: u64 = 1_700_000_000_000;
 
+pub(crate) const WRONG_TYPE: &str = "(error) WRONGTYPE Operation against a key holding the wrong kind of value";
+pub(crate) const NOT_AN_INTEGER: &str = "(error) ERR value is not an integer or out of range";
+
 /// A primary with its replica.
 pub(crate) struct Shard {
     pub(crate) primary: Image,
@@ -31,6 +34,30 @@ pub(crate) fn options() -> ImageOptions {
         policy: EvictionPolicy::NoEviction,
         request_bytes_max: 8 << 20,
     }
+}
+
+/// Returns the time this many milliseconds after the start.
+pub(crate) fn at(millis: u64) -> WallTime {
+    WallTime::from_unix_millis(START_MILLIS + millis)
+}
+
+/// Returns an empty image whose turn as a primary has begun.
+pub(crate) fn primary() -> Image {
+    let mut image = Image::new(options());
+    image.begin_turn(at(0), Mode::Primary);
+    image
+}
+
+/// Returns a shard with a hash at `h`.
+pub(crate) fn with_hash() -> Shard {
+    let mut shard = Shard::new();
+    shard.run("HSET h field value");
+    shard
+}
+
+/// Returns the strings in a reply.
+pub(crate) fn quoted(reply: &str) -> Vec<String> {
+    reply.split('"').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
 impl Shard {

@@ -3,9 +3,7 @@
 
 use tenure_engine::Protocol;
 
-use crate::harness::{self, Shard};
-
-const WRONG_TYPE: &str = "(error) WRONGTYPE Operation against a key holding the wrong kind of value";
+use crate::harness::{self, Shard, WRONG_TYPE};
 
 /// Returns a shard after these commands.
 fn after(lines: &[&str]) -> Shard {

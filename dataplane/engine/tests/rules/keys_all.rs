@@ -6,12 +6,7 @@ use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_engine::{Effect, Mode, Random};
 use tenure_types::WallTime;
 
-use crate::harness::{START_MILLIS, Shard};
-
-/// Returns the words in quotes of a reply.
-fn quoted(reply: &str) -> Vec<String> {
-    reply.split('"').skip(1).step_by(2).map(str::to_owned).collect()
-}
+use crate::harness::{START_MILLIS, Shard, quoted};
 
 /// Returns the cursor of the next call, and the keys.
 fn scan(shard: &mut Shard, cursor: &str, options: &str) -> (String, Vec<String>) {

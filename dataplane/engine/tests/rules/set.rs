@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use tenure_engine::{Change, CommandError, Effect, Effects, Operation, Protocol, Random, Set, SetChange};
 
-use crate::harness::{self, Shard, words};
+use crate::harness::{self, Shard, quoted, words};
 use crate::payload::{bytes, restored, sealed, unquoted};
 
 fn shard_with(key: &str, members: usize) -> Shard {
@@ -16,11 +16,6 @@ fn shard_with(key: &str, members: usize) -> Shard {
     }
     shard.run(&line);
     shard
-}
-
-/// Returns the words in quotes of a reply.
-fn quoted(reply: &str) -> Vec<String> {
-    reply.split('"').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
 #[test]

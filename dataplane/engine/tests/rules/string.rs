@@ -1,29 +1,8 @@
 //! GET, SET and similar commands, which read and write whole strings.
 
-use crate::harness::Shard;
+use crate::harness::{NOT_AN_INTEGER, Shard, WRONG_TYPE, with_hash};
 
-const WRONG_TYPE: &str = "(error) WRONGTYPE Operation against a key holding the wrong kind of value";
 const SYNTAX: &str = "(error) ERR syntax error";
-const NOT_AN_INTEGER: &str = "(error) ERR value is not an integer or out of range";
-
-/// A shard with a hash at `h`.
-fn with_hash() -> Shard {
-    use tenure_engine::Effect;
-
-    let mut shard = Shard::new();
-    for image in [&mut shard.primary, &mut shard.replica] {
-        image
-            .write(Effect::change(
-                b"h",
-                tenure_engine::HashChange::Set {
-                    pairs: vec![(b"field", b"value")],
-                },
-            ))
-            .unwrap();
-        image.take_effects();
-    }
-    shard
-}
 
 #[test]
 fn what_was_set_is_read() {

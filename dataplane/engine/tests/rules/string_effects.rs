@@ -4,7 +4,7 @@ use tenure_engine::command::Call;
 use tenure_engine::{Effect, Effects, Mode, OwnedArgs, StringChange};
 use tenure_types::WallTime;
 
-use crate::harness::{self, Shard, TextReply, find, words};
+use crate::harness::{Shard, TextReply, at, find, words};
 
 /// Runs a line on the primary only. Returns the encoded effects.
 fn effects_of(shard: &mut Shard, line: &str) -> Vec<u8> {
@@ -17,10 +17,6 @@ fn check_effects(shard: &mut Shard, line: &str, expected: &[Effect<'_>]) {
     let encoded = effects_of(shard, line);
     let effects: Vec<_> = Effects::of(&encoded).map(Result::unwrap).collect();
     assert_eq!(effects, expected, "{line}");
-}
-
-fn at(millis: u64) -> WallTime {
-    WallTime::from_unix_millis(harness::START_MILLIS + millis)
 }
 
 fn set<'a>(key: &'a str, value: &'a str, expires_at: Option<WallTime>) -> Effect<'a> {

@@ -86,17 +86,7 @@ fn of_several_longest_texts_it_is_the_one_of_redis() {
 #[test]
 fn options_of_lcs_are_judged_after_the_types_of_its_keys() {
     let mut shard = with_texts();
-    for image in [&mut shard.primary, &mut shard.replica] {
-        image
-            .write(tenure_engine::Effect::change(
-                b"h",
-                tenure_engine::HashChange::Set {
-                    pairs: vec![(b"field", b"value")],
-                },
-            ))
-            .unwrap();
-        image.take_effects();
-    }
+    shard.run("HSET h field value");
     let not_strings = "(error) ERR The specified keys must contain string values";
     shard.check(&[
         ("LCS a h", not_strings),

@@ -1,8 +1,7 @@
 //! Numbers in strings.
 
-use crate::harness::Shard;
+use crate::harness::{NOT_AN_INTEGER, Shard};
 
-const NOT_AN_INTEGER: &str = "(error) ERR value is not an integer or out of range";
 const NOT_A_FLOAT: &str = "(error) ERR value is not a valid float";
 const OVERFLOW: &str = "(error) ERR increment or decrement would overflow";
 
@@ -142,17 +141,7 @@ fn what_is_no_finite_number_is_refused() {
 fn another_type_is_not_counted() {
     let wrong_type = "(error) WRONGTYPE Operation against a key holding the wrong kind of value";
     let mut shard = Shard::new();
-    for image in [&mut shard.primary, &mut shard.replica] {
-        image
-            .write(tenure_engine::Effect::change(
-                b"h",
-                tenure_engine::HashChange::Set {
-                    pairs: vec![(b"field", b"1")],
-                },
-            ))
-            .unwrap();
-        image.take_effects();
-    }
+    shard.run("HSET h field 1");
     shard.check(&[
         ("INCR h", wrong_type),
         ("DECRBY h 1", wrong_type),

@@ -1,27 +1,8 @@
 //! Parts of strings, and several strings at once.
 
-use crate::harness::Shard;
+use crate::harness::{NOT_AN_INTEGER, Shard, WRONG_TYPE, with_hash};
 
-const WRONG_TYPE: &str = "(error) WRONGTYPE Operation against a key holding the wrong kind of value";
-const NOT_AN_INTEGER: &str = "(error) ERR value is not an integer or out of range";
 const TOO_LONG: &str = "(error) ERR string exceeds maximum allowed size (proto-max-bulk-len)";
-
-/// A shard with a hash at `h`.
-fn with_hash() -> Shard {
-    let mut shard = Shard::new();
-    for image in [&mut shard.primary, &mut shard.replica] {
-        image
-            .write(tenure_engine::Effect::change(
-                b"h",
-                tenure_engine::HashChange::Set {
-                    pairs: vec![(b"field", b"value")],
-                },
-            ))
-            .unwrap();
-        image.take_effects();
-    }
-    shard
-}
 
 #[test]
 fn append_begins_a_string_and_goes_on_with_it() {
