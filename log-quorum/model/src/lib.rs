@@ -31,6 +31,7 @@
 
 mod moves;
 pub mod properties;
+pub mod protocol;
 pub mod resharding;
 pub mod rules;
 pub mod scope;
@@ -52,32 +53,9 @@ use scope::{DRIFT, LEASE_MAX, Ticks};
 use stream::Owner;
 
 /// Protocol in one scope, complete or without one rule.
-#[derive(Clone, Copy, Debug)]
-pub struct Protocol {
-    /// Limits of the search.
-    pub scope: Scope,
-    /// Rule that is disabled, if any.
-    pub without: Option<Rule>,
-}
+pub type Protocol = protocol::Protocol<Scope, Rule>;
 
 impl Protocol {
-    /// Creates a protocol with every rule.
-    pub fn whole(scope: Scope) -> Protocol {
-        Protocol { scope, without: None }
-    }
-
-    /// Creates a protocol with every rule except `rule`.
-    pub fn without(scope: Scope, rule: Rule) -> Protocol {
-        Protocol {
-            scope,
-            without: Some(rule),
-        }
-    }
-
-    fn follows(&self, rule: Rule) -> bool {
-        self.without != Some(rule)
-    }
-
     /// Converts `span` so that it is long enough on any other clock, unless `rule` is disabled.
     fn stretched(&self, span: Ticks, rule: Rule) -> Ticks {
         if self.follows(rule) { span * DRIFT } else { span }

@@ -2,36 +2,37 @@
 //! Each scope is searched completely, and then each rule is disabled to show that a property breaks without it.
 //! Exits with 1 and prints the run if a property broke, an expected state was not reached, or a rule turned out to be unnecessary.
 
+use std::fmt::Debug;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use tenure_log_model::protocol::Protocol;
 use tenure_log_model::search::Searched;
-use tenure_log_model::{Protocol, Rule, resharding, scope, search, slices, snapshots, voters};
-
-/// Protocol in one scope, with every rule.
-struct Whole<M> {
-    scope: &'static str,
-    about: &'static str,
-    protocol: M,
-}
-
-/// Protocol in one scope, without one rule.
-struct Without<M> {
-    rule: String,
-    scope: &'static str,
-    property: &'static str,
-    protocol: M,
-}
+use tenure_log_model::{Rule, resharding, scope, search, slices, snapshots, voters};
 
 /// Checks and prints one model. Returns whether everything holds.
 type Print = fn() -> bool;
 
 const MODELS: [(&str, Print); 5] = [
-    ("streams", print_streams),
-    ("slices", print_slices),
-    ("snapshots", print_snapshots),
-    ("voters", print_voters),
-    ("resharding", print_resharding),
+    ("streams", || {
+        print_model(&scope::ALL, |of| (of.name, of.about), Rule::all(), Rule::needed_in)
+    }),
+    ("slices", || {
+        use slices::{Rule, scope};
+        print_model(&scope::ALL, |of| (of.name, of.about), Rule::ALL, Rule::needed_in)
+    }),
+    ("snapshots", || {
+        use snapshots::{Rule, scope};
+        print_model(&scope::ALL, |of| (of.name, of.about), Rule::all(), Rule::needed_in)
+    }),
+    ("voters", || {
+        use voters::{Rule, scope};
+        print_model(&scope::ALL, |of| (of.name, of.about), Rule::ALL, Rule::needed_in)
+    }),
+    ("resharding", || {
+        use resharding::{Rule, scope};
+        print_model(&scope::ALL, |of| (of.name, of.about), Rule::ALL, Rule::needed_in)
+    }),
 ];
 
 fn main() -> ExitCode {
@@ -49,109 +50,29 @@ fn main() -> ExitCode {
     }
 }
 
-fn print_streams() -> bool {
-    let scopes_hold = print_scopes(scope::ALL.map(|scope| Whole {
-        scope: scope.name,
-        about: scope.about,
-        protocol: Protocol::whole(scope),
-    }));
-    let rules_needed = print_rules(Rule::all().map(|rule| {
-        let (scope, property) = rule.needed_in();
-        Without {
-            rule: format!("{rule:?}"),
-            scope: scope.name,
-            property,
-            protocol: Protocol::without(scope, rule),
-        }
-    }));
-    scopes_hold && rules_needed
-}
-
-fn print_slices() -> bool {
-    let scopes_hold = print_scopes(slices::scope::ALL.map(|scope| Whole {
-        scope: scope.name,
-        about: scope.about,
-        protocol: slices::Protocol::whole(scope),
-    }));
-    let rules_needed = print_rules(slices::Rule::ALL.into_iter().map(|rule| {
-        let (scope, property) = rule.needed_in();
-        Without {
-            rule: format!("{rule:?}"),
-            scope: scope.name,
-            property,
-            protocol: slices::Protocol::without(scope, rule),
-        }
-    }));
-    scopes_hold && rules_needed
-}
-
-fn print_snapshots() -> bool {
-    let scopes_hold = print_scopes(snapshots::scope::ALL.map(|scope| Whole {
-        scope: scope.name,
-        about: scope.about,
-        protocol: snapshots::Protocol::whole(scope),
-    }));
-    let rules_needed = print_rules(snapshots::Rule::all().map(|rule| {
-        let (scope, property) = rule.needed_in();
-        Without {
-            rule: format!("{rule:?}"),
-            scope: scope.name,
-            property,
-            protocol: snapshots::Protocol::without(scope, rule),
-        }
-    }));
-    scopes_hold && rules_needed
-}
-
-fn print_voters() -> bool {
-    let scopes_hold = print_scopes(voters::scope::ALL.map(|scope| Whole {
-        scope: scope.name,
-        about: scope.about,
-        protocol: voters::Protocol::whole(scope),
-    }));
-    let rules_needed = print_rules(voters::Rule::ALL.into_iter().map(|rule| {
-        let (scope, property) = rule.needed_in();
-        Without {
-            rule: format!("{rule:?}"),
-            scope: scope.name,
-            property,
-            protocol: voters::Protocol::without(scope, rule),
-        }
-    }));
-    scopes_hold && rules_needed
-}
-
-fn print_resharding() -> bool {
-    let scopes_hold = print_scopes(resharding::scope::ALL.map(|scope| Whole {
-        scope: scope.name,
-        about: scope.about,
-        protocol: resharding::Protocol::whole(scope),
-    }));
-    let rules_needed = print_rules(resharding::Rule::ALL.into_iter().map(|rule| {
-        let (scope, property) = rule.needed_in();
-        Without {
-            rule: format!("{rule:?}"),
-            scope: scope.name,
-            property,
-            protocol: resharding::Protocol::without(scope, rule),
-        }
-    }));
-    scopes_hold && rules_needed
-}
-
-fn print_scopes<M: Searched>(all: impl IntoIterator<Item = Whole<M>>) -> bool {
+/// Searches all `scopes` of a model, and then disables each of its `rules`. `describe` returns the name and the description of a scope.
+fn print_model<S: Copy, R: Copy + PartialEq + Debug>(
+    scopes: &[S],
+    describe: fn(S) -> (&'static str, &'static str),
+    rules: impl IntoIterator<Item = R>,
+    needed_in: fn(R) -> (S, &'static str),
+) -> bool
+where
+    Protocol<S, R>: Searched,
+{
     println!("Every rule enabled, each scope searched completely:\n");
     println!(
         "{:<19} {:>11} {:>6} {:>8}  description",
         "scope", "states", "depth", "seconds"
     );
-    let mut all_hold = true;
-    for Whole { scope, about, protocol } in all {
+    let mut is_proven = true;
+    for &scope in scopes {
+        let (name, about) = describe(scope);
         let start = Instant::now();
-        let report = search::whole(protocol);
+        let report = search::whole(Protocol::<S, R>::whole(scope));
         let seconds = start.elapsed().as_secs_f32();
         println!(
-            "{scope:<19} {:>11} {:>6} {seconds:>8.1}  {about}",
+            "{name:<19} {:>11} {:>6} {seconds:>8.1}  {about}",
             report.states, report.depth
         );
         for (property, run) in &report.broken {
@@ -160,25 +81,21 @@ fn print_scopes<M: Searched>(all: impl IntoIterator<Item = Whole<M>>) -> bool {
         for property in &report.unreached {
             println!("  NOT REACHED: {property}");
         }
-        all_hold &= report.broken.is_empty() && report.unreached.is_empty();
+        is_proven &= report.broken.is_empty() && report.unreached.is_empty();
     }
-    all_hold
-}
 
-fn print_rules<M: Searched>(all: impl IntoIterator<Item = Without<M>>) -> bool {
     println!("\nOne rule disabled, and the property that breaks without it:\n");
     println!("{:<33} {:<19} {:>5}  breaks", "rule", "scope", "steps");
-    let mut all_needed = true;
-    for disabled in all {
-        let Without {
-            rule, scope, property, ..
-        } = disabled;
-        if let Some(run) = search::broken(disabled.protocol, property) {
+    for rule in rules {
+        let (scope, property) = needed_in(rule);
+        let protocol = Protocol::without(scope, rule);
+        let (rule, (scope, _)) = (format!("{rule:?}"), describe(scope));
+        if let Some(run) = search::broken(protocol, property) {
             println!("{rule:<33} {scope:<19} {:>5}  {property}", run.len());
         } else {
             println!("{rule}: NOT NEEDED in scope {scope}");
-            all_needed = false;
+            is_proven = false;
         }
     }
-    all_needed
+    is_proven
 }

@@ -41,32 +41,9 @@ use scope::SNAPSHOTS_MAX;
 use state::{Archive, Failures, History, Image, Stage};
 
 /// Snapshots of one stream in one scope, with all rules or without one.
-#[derive(Clone, Copy, Debug)]
-pub struct Protocol {
-    /// Limits of the search.
-    pub scope: Scope,
-    /// Rule that is disabled, if any.
-    pub without: Option<Rule>,
-}
+pub type Protocol = crate::protocol::Protocol<Scope, Rule>;
 
 impl Protocol {
-    /// Creates a protocol with every rule.
-    pub fn whole(scope: Scope) -> Protocol {
-        Protocol { scope, without: None }
-    }
-
-    /// Creates a protocol with every rule except `rule`.
-    pub fn without(scope: Scope, rule: Rule) -> Protocol {
-        Protocol {
-            scope,
-            without: Some(rule),
-        }
-    }
-
-    fn follows(&self, rule: Rule) -> bool {
-        self.without != Some(rule)
-    }
-
     /// Returns the images that a process may load now before it reads the log: the newest intact snapshot that fits the
     /// log. There may be several at the same position, or none if the process has to wait or fail. `waits` is the rule
     /// that prevents it from starting without data.

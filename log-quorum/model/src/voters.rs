@@ -37,32 +37,7 @@ pub use state::State;
 use state::Node;
 
 /// Log group in one scope, with all rules or without one.
-#[derive(Clone, Copy, Debug)]
-pub struct Protocol {
-    /// Limits of the search.
-    pub scope: Scope,
-    /// Rule that is disabled, if any.
-    pub without: Option<Rule>,
-}
-
-impl Protocol {
-    /// Creates a protocol with every rule.
-    pub fn whole(scope: Scope) -> Protocol {
-        Protocol { scope, without: None }
-    }
-
-    /// Creates a protocol with every rule except `rule`.
-    pub fn without(scope: Scope, rule: Rule) -> Protocol {
-        Protocol {
-            scope,
-            without: Some(rule),
-        }
-    }
-
-    fn follows(&self, rule: Rule) -> bool {
-        self.without != Some(rule)
-    }
-}
+pub type Protocol = crate::protocol::Protocol<Scope, Rule>;
 
 impl Model for Protocol {
     type State = State;

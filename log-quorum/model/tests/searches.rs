@@ -4,7 +4,7 @@
 use std::fmt::Debug;
 
 use tenure_log_model::search::{self, Searched};
-use tenure_log_model::{Protocol, Rule, resharding, scope, slices, snapshots, voters};
+use tenure_log_model::{Protocol, Rule, protocol, resharding, scope, slices, snapshots, voters};
 
 fn holds<M: Searched + Debug>(protocol: M) {
     let name = format!("{protocol:?}");
@@ -17,16 +17,16 @@ fn holds<M: Searched + Debug>(protocol: M) {
     );
 }
 
-fn is_needed<M: Searched + Debug>(protocol: M, property: &'static str) {
-    let name = format!("{protocol:?}");
-    let run = search::broken(protocol, property);
-    assert!(run.is_some(), "\"{property}\" still holds in {name}");
-}
-
-fn each_is_needed(rules: &[Rule]) {
-    for &rule in rules {
-        let (scope, property) = rule.needed_in();
-        is_needed(Protocol::without(scope, rule), property);
+fn each_is_needed<S, R: Copy + PartialEq>(rules: impl IntoIterator<Item = R>, needed_in: fn(R) -> (S, &'static str))
+where
+    protocol::Protocol<S, R>: Searched + Debug,
+{
+    for rule in rules {
+        let (scope, property) = needed_in(rule);
+        let protocol = protocol::Protocol::without(scope, rule);
+        let name = format!("{protocol:?}");
+        let run = search::broken(protocol, property);
+        assert!(run.is_some(), "\"{property}\" still holds in {name}");
     }
 }
 
@@ -97,24 +97,24 @@ fn renewals_by_a_thread_of_their_own_hold() {
 
 #[test]
 fn every_rule_of_verdicts_is_needed() {
-    each_is_needed(&Rule::OF_VERDICTS);
+    each_is_needed(Rule::OF_VERDICTS, Rule::needed_in);
 }
 
 #[test]
 #[ignore = "checks the model rather than the product, for up to a minute; `cargo xtask soak` runs it"]
 fn every_rule_of_leases_is_needed() {
-    each_is_needed(&Rule::OF_LEASES);
+    each_is_needed(Rule::OF_LEASES, Rule::needed_in);
 }
 
 #[test]
 fn every_rule_of_the_wait_out_is_needed() {
-    each_is_needed(&Rule::OF_WAIT_OUT);
+    each_is_needed(Rule::OF_WAIT_OUT, Rule::needed_in);
 }
 
 #[test]
 #[ignore = "checks the model rather than the product, for up to a minute; `cargo xtask soak` runs it"]
 fn every_rule_of_the_shortening_is_needed() {
-    each_is_needed(&Rule::OF_SHORTENING);
+    each_is_needed(Rule::OF_SHORTENING, Rule::needed_in);
 }
 
 #[test]
@@ -126,10 +126,7 @@ fn sliced_turns_hold() {
 
 #[test]
 fn every_rule_of_sliced_turns_is_needed() {
-    for rule in slices::Rule::ALL {
-        let (scope, property) = rule.needed_in();
-        is_needed(slices::Protocol::without(scope, rule), property);
-    }
+    each_is_needed(slices::Rule::ALL, slices::Rule::needed_in);
 }
 
 #[test]
@@ -141,10 +138,7 @@ fn snapshots_hold() {
 
 #[test]
 fn every_rule_of_snapshots_is_needed() {
-    for rule in snapshots::Rule::all() {
-        let (scope, property) = rule.needed_in();
-        is_needed(snapshots::Protocol::without(scope, rule), property);
-    }
+    each_is_needed(snapshots::Rule::all(), snapshots::Rule::needed_in);
 }
 
 #[test]
@@ -156,10 +150,7 @@ fn voters_hold() {
 
 #[test]
 fn every_rule_of_voters_is_needed() {
-    for rule in voters::Rule::ALL {
-        let (scope, property) = rule.needed_in();
-        is_needed(voters::Protocol::without(scope, rule), property);
-    }
+    each_is_needed(voters::Rule::ALL, voters::Rule::needed_in);
 }
 
 #[test]
@@ -171,8 +162,5 @@ fn resharding_holds() {
 
 #[test]
 fn every_rule_of_resharding_is_needed() {
-    for rule in resharding::Rule::ALL {
-        let (scope, property) = rule.needed_in();
-        is_needed(resharding::Protocol::without(scope, rule), property);
-    }
+    each_is_needed(resharding::Rule::ALL, resharding::Rule::needed_in);
 }
