@@ -49,6 +49,18 @@ pub(crate) enum Entry {
     Mishap(String),
 }
 
+/// Entries of a results file, by kind.
+#[derive(Default)]
+struct Entries {
+    runs: Vec<Run>,
+    rounds: Vec<Round>,
+    comparisons: Vec<Comparison>,
+    recoveries: Vec<Recovery>,
+    clusters: Vec<Clusters>,
+    seeds: Vec<Seeds>,
+    mishaps: Vec<String>,
+}
+
 /// Result of one failover, including the checks after the repair.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Run {
@@ -159,114 +171,37 @@ impl Results {
 
     /// Returns the measured failovers.
     pub(crate) fn runs(&self, scenario: Scenario, profile: Profile) -> Result<Vec<Run>> {
-        let entries = self.entries(scenario, profile)?.into_iter();
-        Ok(entries
-            .filter_map(|entry| match entry {
-                Entry::Run(run) => Some(run),
-                Entry::Round(_)
-                | Entry::Comparison(_)
-                | Entry::Recovery(_)
-                | Entry::Clusters(_)
-                | Entry::Seeds(_)
-                | Entry::Mishap(_) => None,
-            })
-            .collect())
+        Ok(self.entries(scenario, profile)?.runs)
     }
 
     /// Returns the recorded minutes of histories.
     pub(crate) fn rounds(&self, profile: Profile) -> Result<Vec<Round>> {
-        let entries = self.entries(Scenario::Histories, profile)?.into_iter();
-        Ok(entries
-            .filter_map(|entry| match entry {
-                Entry::Round(round) => Some(round),
-                Entry::Run(_)
-                | Entry::Comparison(_)
-                | Entry::Recovery(_)
-                | Entry::Clusters(_)
-                | Entry::Seeds(_)
-                | Entry::Mishap(_) => None,
-            })
-            .collect())
+        Ok(self.entries(Scenario::Histories, profile)?.rounds)
     }
 
     /// Returns the measured rounds with neighbours.
     pub(crate) fn comparisons(&self, profile: Profile) -> Result<Vec<Comparison>> {
-        let entries = self.entries(Scenario::Neighbours, profile)?.into_iter();
-        Ok(entries
-            .filter_map(|entry| match entry {
-                Entry::Comparison(comparison) => Some(comparison),
-                Entry::Run(_)
-                | Entry::Round(_)
-                | Entry::Recovery(_)
-                | Entry::Clusters(_)
-                | Entry::Seeds(_)
-                | Entry::Mishap(_) => None,
-            })
-            .collect())
+        Ok(self.entries(Scenario::Neighbours, profile)?.comparisons)
     }
 
     /// Returns the measured restarts of log nodes.
     pub(crate) fn recoveries(&self, profile: Profile) -> Result<Vec<Recovery>> {
-        let entries = self.entries(Scenario::Recovery, profile)?.into_iter();
-        Ok(entries
-            .filter_map(|entry| match entry {
-                Entry::Recovery(recovery) => Some(recovery),
-                Entry::Run(_)
-                | Entry::Round(_)
-                | Entry::Comparison(_)
-                | Entry::Clusters(_)
-                | Entry::Seeds(_)
-                | Entry::Mishap(_) => None,
-            })
-            .collect())
+        Ok(self.entries(Scenario::Recovery, profile)?.recoveries)
     }
 
     /// Returns the measured platforms with many clusters.
     pub(crate) fn clusters(&self, profile: Profile) -> Result<Vec<Clusters>> {
-        let entries = self.entries(Scenario::Clusters, profile)?.into_iter();
-        Ok(entries
-            .filter_map(|entry| match entry {
-                Entry::Clusters(clusters) => Some(clusters),
-                Entry::Run(_)
-                | Entry::Round(_)
-                | Entry::Comparison(_)
-                | Entry::Recovery(_)
-                | Entry::Seeds(_)
-                | Entry::Mishap(_) => None,
-            })
-            .collect())
+        Ok(self.entries(Scenario::Clusters, profile)?.clusters)
     }
 
     /// Returns the results of the log simulation.
     pub(crate) fn seeds(&self, profile: Profile) -> Result<Vec<Seeds>> {
-        let entries = self.entries(Scenario::Simulation, profile)?.into_iter();
-        Ok(entries
-            .filter_map(|entry| match entry {
-                Entry::Seeds(seeds) => Some(seeds),
-                Entry::Run(_)
-                | Entry::Round(_)
-                | Entry::Comparison(_)
-                | Entry::Recovery(_)
-                | Entry::Clusters(_)
-                | Entry::Mishap(_) => None,
-            })
-            .collect())
+        Ok(self.entries(Scenario::Simulation, profile)?.seeds)
     }
 
     /// Returns the reasons of failed measurements.
     pub(crate) fn mishaps(&self, scenario: Scenario, profile: Profile) -> Result<Vec<String>> {
-        let entries = self.entries(scenario, profile)?.into_iter();
-        Ok(entries
-            .filter_map(|entry| match entry {
-                Entry::Mishap(why) => Some(why),
-                Entry::Run(_)
-                | Entry::Round(_)
-                | Entry::Comparison(_)
-                | Entry::Recovery(_)
-                | Entry::Clusters(_)
-                | Entry::Seeds(_) => None,
-            })
-            .collect())
+        Ok(self.entries(scenario, profile)?.mishaps)
     }
 
     /// Saves a result, and the command that produced it.
@@ -286,13 +221,22 @@ impl Results {
         self.folder.join("commands.txt")
     }
 
-    fn entries(&self, scenario: Scenario, profile: Profile) -> Result<Vec<Entry>> {
+    fn entries(&self, scenario: Scenario, profile: Profile) -> Result<Entries> {
         let lines = lines(&self.file(scenario, profile))?;
+        let mut entries = Entries::default();
         // The last line is incomplete if this program was killed while it wrote.
-        Ok(lines
-            .iter()
-            .filter_map(|line| serde_json::from_str(line).ok())
-            .collect())
+        for entry in lines.iter().filter_map(|line| serde_json::from_str(line).ok()) {
+            match entry {
+                Entry::Run(run) => entries.runs.push(run),
+                Entry::Round(round) => entries.rounds.push(round),
+                Entry::Comparison(comparison) => entries.comparisons.push(comparison),
+                Entry::Recovery(recovery) => entries.recoveries.push(recovery),
+                Entry::Clusters(clusters) => entries.clusters.push(clusters),
+                Entry::Seeds(seeds) => entries.seeds.push(seeds),
+                Entry::Mishap(why) => entries.mishaps.push(why),
+            }
+        }
+        Ok(entries)
     }
 
     fn file(&self, scenario: Scenario, profile: Profile) -> PathBuf {
