@@ -8,7 +8,6 @@ use tracing::warn;
 
 use crate::archive::{PART_BYTES_MAX, Part, covered_to, stored_bytes};
 use crate::history::{Batch, HistoryError};
-use crate::metrics::add;
 use crate::names::PartName;
 use crate::position::LogPosition;
 use crate::round::RoundError;
@@ -102,7 +101,7 @@ impl<'a> Archiving<'a> {
                 object: path.to_string(),
             });
         }
-        add(&self.store.counts().archived_bytes, stored.len() as u64);
+        self.store.counts().archived_bytes.inc_by(stored.len() as u64);
         self.archived = self.position;
         Ok(())
     }

@@ -179,6 +179,20 @@ mod tests {
     const HOUR: u64 = 3_600_000;
     const MIB: u64 = 1 << 20;
 
+    /// Stream without records or snapshots, in a log that has space.
+    const UNWRITTEN: Facts<'_> = Facts {
+        newest: None,
+        second_newest: None,
+        trim: None,
+        appended_bytes: 0,
+        tail: None,
+        begun_from: WallTime::from_unix_millis(0),
+        now: WallTime::from_unix_millis(NOW),
+        replay_bytes_min: 16 * MIB,
+        short_of_room: false,
+        is_released: false,
+    };
+
     #[test]
     fn a_snapshot_is_due_when_replaying_costs_more_than_loading() {
         // Milliseconds since the start of the newest snapshot, its size, bytes written since, milliseconds since the ordered start time;
@@ -211,10 +225,7 @@ mod tests {
                 appended_bytes: 1000 + written,
                 tail: Lsn::new(10 + written),
                 begun_from: WallTime::from_unix_millis(asked_ago.map_or(0, |ago| NOW - ago)),
-                now: WallTime::from_unix_millis(NOW),
-                replay_bytes_min: 16 * MIB,
-                short_of_room: false,
-                is_released: false,
+                ..UNWRITTEN
             };
             assert_eq!(urgency(facts), due, "{facts:?}");
         }
@@ -233,14 +244,10 @@ mod tests {
             let facts = Facts {
                 newest: Some(&newest),
                 second_newest: Some(&second_newest),
-                trim: None,
                 appended_bytes,
                 tail: Lsn::new(10),
-                begun_from: WallTime::from_unix_millis(0),
-                now: WallTime::from_unix_millis(NOW),
-                replay_bytes_min: 16 * MIB,
-                short_of_room: false,
                 is_released,
+                ..UNWRITTEN
             };
             urgency(facts).is_some()
         };
@@ -275,11 +282,8 @@ mod tests {
                 trim: second_newest.lsn,
                 appended_bytes: newest.appended_bytes + since * MIB,
                 tail: Lsn::new(10),
-                begun_from: WallTime::from_unix_millis(0),
-                now: WallTime::from_unix_millis(NOW),
-                replay_bytes_min: 16 * MIB,
                 short_of_room,
-                is_released: false,
+                ..UNWRITTEN
             };
             let due = per_mille.map(|per_mille| Urgency::Grown { per_mille });
             assert_eq!(urgency(facts(true)), due, "{between} MiB, then {since}");
@@ -319,11 +323,8 @@ mod tests {
                 trim: second_newest.lsn,
                 appended_bytes: 500 << 10,
                 tail: Lsn::new(10),
-                begun_from: WallTime::from_unix_millis(0),
-                now: WallTime::from_unix_millis(NOW),
-                replay_bytes_min: 16 * MIB,
                 short_of_room: true,
-                is_released: false,
+                ..UNWRITTEN
             };
             assert_eq!(urgency(facts), due, "{facts:?}");
         }
@@ -332,16 +333,9 @@ mod tests {
     #[test]
     fn a_stream_without_a_snapshot_gets_one() {
         let facts = |appended_bytes, begun_from| Facts {
-            newest: None,
-            second_newest: None,
-            trim: None,
             appended_bytes,
-            tail: None,
             begun_from: WallTime::from_unix_millis(begun_from),
-            now: WallTime::from_unix_millis(NOW),
-            replay_bytes_min: 16 * MIB,
-            short_of_room: false,
-            is_released: false,
+            ..UNWRITTEN
         };
         assert_eq!(urgency(facts(0, 0)), Some(Urgency::First));
         assert_eq!(urgency(facts(0, 1)), Some(Urgency::Requested));
@@ -361,9 +355,7 @@ mod tests {
                 tail: newest.lsn,
                 begun_from: newest.begun_at,
                 now: newest.begun_at,
-                replay_bytes_min: 16 * MIB,
-                short_of_room: false,
-                is_released: false,
+                ..UNWRITTEN
             })
         };
         assert_eq!(due(9), None);
@@ -404,11 +396,7 @@ mod tests {
                 trim: second_newest.as_ref().and_then(|covered| covered.lsn),
                 appended_bytes: newest.appended_bytes + 100,
                 tail: Lsn::new(tail),
-                begun_from: WallTime::from_unix_millis(0),
-                now: WallTime::from_unix_millis(NOW),
-                replay_bytes_min: 16 * MIB,
-                short_of_room: false,
-                is_released: false,
+                ..UNWRITTEN
             };
             assert_eq!(urgency(facts), due, "{facts:?}");
         }

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use crate::manifest::Manifest;
-use crate::metrics::{Counts, add};
+use crate::metrics::Counts;
 use crate::names::SnapshotName;
 
 /// Size of the pieces in which large objects are read and written. S3 accepts up to 10,000 parts per object, and all but the last must have
@@ -227,7 +227,7 @@ impl Objects {
             found.bytes().await
         };
         let bytes = self.send(path, read).await?;
-        add(&self.counts.store_read_bytes, bytes.len() as u64);
+        self.counts.store_read_bytes.inc_by(bytes.len() as u64);
         Ok(bytes)
     }
 
@@ -253,7 +253,7 @@ impl Objects {
     }
 
     async fn put_as(&self, path: &Path, bytes: Bytes, mode: PutMode) -> Result<(), ObjectError> {
-        add(&self.counts.store_written_bytes, bytes.len() as u64);
+        self.counts.store_written_bytes.inc_by(bytes.len() as u64);
         let put = || {
             let payload = PutPayload::from_bytes(bytes.clone());
             self.store.put_opts(path, payload, mode.clone().into())
@@ -316,7 +316,7 @@ impl Objects {
         let mut sent = 0;
         let put = pieces.map(|piece: Bytes| {
             sent += 1;
-            add(&self.counts.store_written_bytes, piece.len() as u64);
+            self.counts.store_written_bytes.inc_by(piece.len() as u64);
             self.with_default_timeout(path, upload.put_part(piece.into()))
         });
         // A piece cannot be sent again here. The S3 client retries its requests, and the caller retries the whole operation.
@@ -346,7 +346,7 @@ impl Objects {
             .map(|range| self.send(path, move || self.store.get_range(path, range.clone())))
             .buffered(PIECES_IN_FLIGHT);
         while let Some(piece) = pieces.try_next().await? {
-            add(&self.counts.store_read_bytes, piece.len() as u64);
+            self.counts.store_read_bytes.inc_by(piece.len() as u64);
             if to.send(piece).await.is_err() {
                 break;
             }
@@ -401,7 +401,7 @@ impl Objects {
             }),
         };
         if answer.as_ref().is_err_and(|error| !error.is_answer()) {
-            add(&self.counts.store_failures, 1);
+            self.counts.store_failures.inc();
         }
         answer
     }

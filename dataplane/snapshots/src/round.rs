@@ -34,7 +34,6 @@ use crate::accepted::AcceptedStore;
 use crate::archiving::Archiving;
 use crate::due;
 use crate::history::{Batch, History, HistoryError};
-use crate::metrics::add;
 use crate::names::{SnapshotName, snapshots_folder};
 use crate::objects::ObjectError;
 use crate::orders::Order;
@@ -432,9 +431,9 @@ impl Rounds {
         let (lsn, keys, bytes) = (Lsn::count(manifest.lsn), manifest.keys, manifest.bytes);
         info!(stream = %manifest.stream, lsn, keys, bytes, ?took, "created a snapshot");
         let counts = self.store.counts();
-        add(&counts.made, 1);
-        add(&counts.made_bytes, manifest.bytes);
-        add(&counts.made_millis, u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
+        counts.made.inc();
+        counts.made_bytes.inc_by(manifest.bytes);
+        counts.made_seconds.inc_by(took.as_millis() as f64 / 1000.0);
     }
 
     /// Lets the log and the store drop what is not needed after the new snapshot. `base` is the snapshot that the round started with, and

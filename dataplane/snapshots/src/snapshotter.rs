@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -28,7 +27,6 @@ use tracing::{info, warn};
 
 use crate::due::{self, Facts, Urgency};
 use crate::failure::Failure;
-use crate::metrics::{SNAPSHOTTER_FAMILIES, add};
 use crate::orders::{Order, Orders, Origin};
 use crate::outage::Outage;
 use crate::round::{Outcome, Progress, Rounds};
@@ -160,7 +158,7 @@ impl Snapshotter {
     /// Registers the metrics of the snapshotter and of its object store.
     pub fn register_metrics(&self, registry: &Registry) -> Result<(), prometheus::Error> {
         self.rounds.store.register_metrics(registry)?;
-        SNAPSHOTTER_FAMILIES.register(registry, self.rounds.store.counts())
+        self.rounds.store.counts().register_snapshotter(registry)
     }
 
     /// Runs until `stop` completes, with the orders of the control planes behind these channels.
@@ -240,7 +238,7 @@ impl Snapshotter {
                 }
                 last_refusal = refusal;
             }
-            self.rounds.store.counts().works.store(u64::from(works), Relaxed);
+            self.rounds.store.counts().works.set(f64::from(works));
             if !works {
                 // Another snapshotter may be active now, so the cached state becomes outdated.
                 *self.focus() = Focus::default();
@@ -298,9 +296,9 @@ impl Snapshotter {
             Err(failure) => {
                 warn!(%stream, ?task, error = failure.reason, "work on a stream failed, it is paused for a while");
                 let counts = self.rounds.store.counts();
-                add(&counts.failures, 1);
+                counts.failures.inc();
                 let at_millis = self.rounds.clock.wall().as_unix_millis();
-                counts.last_failure_at_millis.store(at_millis, Relaxed);
+                counts.last_failure_at_seconds.set(at_millis as f64 / 1000.0);
                 self.with(stream, |state| state.failed(failure, began, now));
                 // The attempt may have changed the store, and must not repeat the same steps forever.
                 if self.check_store().await.is_ok() {
@@ -539,10 +537,10 @@ impl Snapshotter {
         let counts = self.rounds.store.counts();
         let states = || focus.streams.iter().filter_map(|stream| streams.get(stream));
         let failing = states().filter(|state| state.is_failing()).count();
-        counts.streams.store(streams.len() as u64, Relaxed);
-        counts.streams_failing.store(failing as u64, Relaxed);
+        counts.streams.set(streams.len() as f64);
+        counts.streams_failing.set(failing as f64);
         let stalest = states().filter_map(behind_since).min().unwrap_or(now);
-        counts.stalest_at_millis.store(stalest.as_unix_millis(), Relaxed);
+        counts.stalest_at_seconds.set(stalest.as_unix_millis() as f64 / 1000.0);
         let next = next?;
         let job = Job {
             snapshotter: self,

@@ -31,7 +31,7 @@ pub(crate) use self::list::{Snapshot, StreamContents};
 pub use self::load::{Damage, LoadError, Loaded, OnProgress};
 
 pub(crate) use self::put::{Draft, PutError};
-use crate::metrics::{Counts, STORE_FAMILIES};
+use crate::metrics::Counts;
 use crate::objects::{Objects, RetryPolicy};
 
 /// Maximum number of pieces of RDB files in memory while snapshots are loaded. A node that starts may have hundreds of snapshots to load.
@@ -100,7 +100,7 @@ impl Store {
 
     /// Registers the metrics of this store. [`Snapshotter::register_metrics`](crate::Snapshotter::register_metrics) includes them already.
     pub fn register_metrics(&self, registry: &Registry) -> Result<(), prometheus::Error> {
-        STORE_FAMILIES.register(registry, self.counts())
+        self.counts().register_store(registry)
     }
 
     /// Returns this store, with its requests in the metrics of another one, which it replaces.

@@ -11,7 +11,6 @@ use tracing::warn;
 use super::Store;
 use crate::archive::{covered_from, joined};
 use crate::manifest::{Manifest, ManifestError};
-use crate::metrics::add;
 use crate::names::{Kind, PartName, SnapshotName, folder, snapshots_folder};
 use crate::objects::{Listed, ObjectError};
 use crate::orders::Order;
@@ -85,7 +84,7 @@ impl Store {
                 Some(Ok(manifest)) => contents.snapshots.push(Snapshot { name, manifest }),
                 Some(Err(error)) => {
                     warn!(%stream, ?name, error = crate::error_chain(&error), "a manifest cannot be read");
-                    add(&self.counts().damaged, 1);
+                    self.counts().damaged.inc();
                     contents.unreadable.push(name);
                 }
                 // The manifest was removed after the listing.

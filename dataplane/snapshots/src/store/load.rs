@@ -13,7 +13,6 @@ use tracing::warn;
 
 use super::Store;
 use crate::manifest::{Manifest, ManifestError};
-use crate::metrics::add;
 use crate::names::SnapshotName;
 use crate::objects::{ObjectError, PIECE_BYTES};
 use crate::pipe::{self, Checksum, PieceReader};
@@ -207,7 +206,7 @@ impl Store {
     }
 
     fn damaged(&self, file: &str, source: Damage) -> LoadError {
-        add(&self.counts().damaged, 1);
+        self.counts().damaged.inc();
         let file = file.to_owned();
         LoadError::Damaged { file, source }
     }

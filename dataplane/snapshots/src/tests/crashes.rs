@@ -5,11 +5,12 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use tenure_types::{Clock, GroupId, Lsn, StreamId};
+use tenure_types::{Clock, Lsn, StreamId};
 use tenure_wire::control_v1 as wire;
 
 use super::STREAM;
 use super::faults::splitmix;
+use super::origins::{beginning, moment};
 use super::world::{OPTIONS, World, Writer, order_of};
 
 /// Polls the work this many times and then drops it. Returns whether it was complete before.
@@ -38,22 +39,8 @@ async fn check_moments(world: &World, writer: &Writer, number: &mut u32) {
     let moments = writer.moments.iter().filter(|(at, _)| at.as_unix_millis() >= from);
     for (at, digest) in moments.step_by(29) {
         *number += 1;
-        let stream = StreamId::new(GroupId::new(0), *number);
-        let moment = wire::Moment {
-            stream: STREAM.to_bits(),
-            at_millis: at.as_unix_millis(),
-            begins_with_snapshot: false,
-            upto_lsn: 0,
-            slots: Vec::new(),
-        };
-        let order = wire::StreamOrder {
-            origin: Some(wire::Origin {
-                origin: Some(super::origins::from_one(moment)),
-            }),
-            ..order_of(stream)
-        };
-        world.order(&[with_window(STREAM), order]);
-        world.settle().await;
+        let (stream, order) = beginning(*number, moment(*at));
+        world.carry_out(&[with_window(STREAM), order]).await;
         let begun = world.clean.newest(stream, OPTIONS).await.unwrap();
         let begun = begun.unwrap_or_else(|| panic!("{at}: {:?}", world.reported(stream).failure));
         assert_eq!(begun.image.digest(), *digest, "{at}");
@@ -68,10 +55,7 @@ async fn a_round_can_be_interrupted_at_any_point() {
         let mut writer = Writer::of(&world, STREAM, true).await;
         let orders = [with_window(STREAM)];
         world.order(&orders);
-        for _ in 0..3 {
-            writer.write_some(40).await;
-            world.settle().await;
-        }
+        world.run_rounds(&mut writer, 3).await;
         writer.write_some(40).await;
         let is_done = dropped_after(polls, world.snapshotter.pass()).await;
         assert_eq!(world.restored(STREAM).await, writer.digest(), "after {polls} polls");
@@ -98,20 +82,7 @@ async fn a_restore_can_be_interrupted_at_any_point() {
         let mut world = World::new(1);
         let mut writer = Writer::of(&world, STREAM, true).await;
         writer.write_some(40).await;
-        let stream = StreamId::new(GroupId::new(0), 2);
-        let moment = wire::Moment {
-            stream: STREAM.to_bits(),
-            at_millis: world.clock.wall().as_unix_millis(),
-            begins_with_snapshot: false,
-            upto_lsn: 0,
-            slots: Vec::new(),
-        };
-        let order = wire::StreamOrder {
-            origin: Some(wire::Origin {
-                origin: Some(super::origins::from_one(moment)),
-            }),
-            ..order_of(stream)
-        };
+        let (stream, order) = beginning(2, moment(world.clock.wall()));
         world.order(std::slice::from_ref(&order));
         let is_done = dropped_after(polls, world.snapshotter.pass()).await;
         let first = world.clean.newest(stream, OPTIONS).await.unwrap();
@@ -139,10 +110,7 @@ async fn an_interrupted_round_is_repeated_without_new_writes() {
         let mut writer = Writer::of(&world, STREAM, false).await;
         let orders = [order_of(STREAM)];
         world.order(&orders);
-        for _ in 0..3 {
-            writer.write_some(40).await;
-            world.settle().await;
-        }
+        world.run_rounds(&mut writer, 3).await;
         writer.write_some(40).await;
         let is_done = dropped_after(polls, world.snapshotter.pass()).await;
         world.restart(&orders);
@@ -160,13 +128,8 @@ async fn an_interrupted_round_is_repeated_without_new_writes() {
 #[tokio::test(start_paused = true)]
 async fn a_missed_trim_is_repeated_while_only_a_part_of_the_next_write_is_in_the_log() {
     for (polls, asks_again) in (1..).flat_map(|polls| [(polls, false), (polls, true)]) {
-        let mut world = World::new(1);
-        let mut writer = Writer::of(&world, STREAM, false).await;
-        world.order(&[order_of(STREAM)]);
-        for _ in 0..3 {
-            writer.write_some(40).await;
-            world.settle().await;
-        }
+        let (mut world, mut writer) = World::ordering(order_of(STREAM)).await;
+        world.run_rounds(&mut writer, 3).await;
         writer.write_some(40).await;
         // A snapshot that was ordered contains everything, so no complete record follows it.
         let ordered_now = |world: &World| wire::StreamOrder {

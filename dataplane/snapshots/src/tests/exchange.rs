@@ -39,13 +39,9 @@ impl UnaryService<wire::SnapshotterReport> for ControlPlane {
         let orders = wire::SnapshotterOrders {
             works: true,
             streams: vec![order_of(STREAM)],
-            refusal: None,
             platform: Some("ours".to_owned()),
             control_process: 1,
-            generation: 0,
-            is_partial: false,
-            number: 0,
-            withdrawn: Vec::new(),
+            ..wire::SnapshotterOrders::default()
         };
         Box::pin(async { Ok(Response::new(orders)) })
     }

@@ -14,8 +14,7 @@ use crate::names::folder;
 async fn with_slow_replays(order: wire::StreamOrder) -> (World, Writer) {
     let world = World::new(1).with_options(|options| options.replay_time_min = Duration::ZERO);
     let writer = Writer::of(&world, STREAM, order.restore_window_seconds > 0).await;
-    world.order(&[order]);
-    world.settle().await;
+    world.carry_out(&[order]).await;
     (world, writer)
 }
 
@@ -81,13 +80,11 @@ async fn a_restore_that_would_replay_for_long_waits_for_the_next_snapshot() {
     let (world, mut writer) = with_slow_replays(with_window()).await;
     writer.write_some(3).await;
     let (stream, restore) = beginning(2, moment(world.clock.wall()));
-    world.order(&[with_window(), restore.clone()]);
-    world.settle().await;
+    world.carry_out(&[with_window(), restore.clone()]).await;
     let reported = world.reported(stream);
     assert!(reported.failure.unwrap().contains("waiting for the next one") && !reported.failure_is_final);
     world.clock.advance(Duration::from_secs(60));
-    world.order(&[requested_now(&world, with_window()), restore]);
-    world.settle().await;
+    world.carry_out(&[requested_now(&world, with_window()), restore]).await;
     world.clock.advance(Duration::from_secs(60));
     world.settle().await;
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
@@ -151,8 +148,7 @@ async fn a_full_archive_loses_its_oldest_moments_and_all_others_can_be_restored(
         for (number, at) in (2..).zip([first - 1, first, first + 20, writer.moments.len() - 1]) {
             let (written_at, digest) = writer.moments[at];
             let (stream, restore) = beginning(number, moment(written_at));
-            world.order(&[order.clone(), restore]);
-            world.settle().await;
+            world.carry_out(&[order.clone(), restore]).await;
             let restored = world.clean.newest(stream, OPTIONS).await.unwrap();
             assert_eq!(
                 restored.map(|loaded| loaded.image.digest()),

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use object_store::ObjectStoreExt;
 use object_store::path::Path;
-use object_store::{ObjectStoreExt, PutPayload};
 use tenure_engine::{Effect, EventClasses, Image, MetadataChange, key_slot, rdb};
 use tenure_log::{Delete, Log};
 use tenure_types::{Clock, GroupId, StreamId, WallTime};
@@ -23,7 +23,14 @@ pub(super) fn beginning(number: u32, origin: Origin) -> (StreamId, wire::StreamO
     (stream, order)
 }
 
-pub(super) fn from_one(moment: wire::Moment) -> Origin {
+/// Returns the origin with the records of [`STREAM`] up to a time, and all up to a position.
+fn moment_upto(at_millis: u64, upto_lsn: u64) -> Origin {
+    let moment = wire::Moment {
+        stream: STREAM.to_bits(),
+        at_millis,
+        upto_lsn,
+        ..wire::Moment::default()
+    };
     Origin::Moments(wire::Moments {
         moments: vec![moment],
         are_parents: false,
@@ -31,13 +38,7 @@ pub(super) fn from_one(moment: wire::Moment) -> Origin {
 }
 
 pub(super) fn moment(at: WallTime) -> Origin {
-    from_one(wire::Moment {
-        stream: STREAM.to_bits(),
-        at_millis: at.as_unix_millis(),
-        begins_with_snapshot: false,
-        upto_lsn: 0,
-        slots: Vec::new(),
-    })
+    moment_upto(at.as_unix_millis(), 0)
 }
 
 pub(super) fn with_window() -> wire::StreamOrder {
@@ -62,8 +63,7 @@ async fn every_moment_of_the_window_is_restored_as_it_was() {
         // Between two records, the data is that after the first.
         let between = WallTime::from_unix_millis(written_at.as_unix_millis() + 500);
         let (stream, order) = beginning(number, moment(between));
-        world.order(&[with_window(), order]);
-        world.settle().await;
+        world.carry_out(&[with_window(), order]).await;
         assert_eq!(world.reported(stream).failure, None);
         let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
         assert_eq!(begun.image.digest(), digest, "after record {}", at + 1);
@@ -75,16 +75,12 @@ async fn every_moment_of_the_window_is_restored_as_it_was() {
 #[tokio::test]
 async fn moments_before_the_first_snapshot_can_be_restored() {
     let (world, mut writer) = World::ordering(with_window()).await;
-    for _ in 0..3 {
-        writer.write_some(40).await;
-        world.settle().await;
-    }
+    world.run_rounds(&mut writer, 3).await;
     assert!(world.status(STREAM).await.description.trim.is_some());
     assert_eq!(world.reported(STREAM).restorable_from_millis, Some(0));
     let (written_at, digest) = writer.moments[3];
     let (stream, order) = beginning(2, moment(written_at));
-    world.order(&[with_window(), order]);
-    world.settle().await;
+    world.carry_out(&[with_window(), order]).await;
     assert_eq!(world.reported(stream).failure, None);
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.image.digest(), digest);
@@ -96,8 +92,7 @@ async fn a_restored_stream_continues_from_its_initial_data() {
     let mut source = Writer::of(&world, STREAM, true).await;
     source.write_some(40).await;
     let (stream, order) = beginning(2, moment(world.clock.wall()));
-    world.order(&[with_window(), order.clone()]);
-    world.settle().await;
+    world.carry_out(&[with_window(), order.clone()]).await;
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.image.digest(), source.digest());
 
@@ -106,8 +101,7 @@ async fn a_restored_stream_continues_from_its_initial_data() {
     for _ in 0..4 {
         writer.write_some(40).await;
         // The order is repeated until the control plane knows that it was carried out.
-        world.order(&[with_window(), order.clone()]);
-        world.settle().await;
+        world.carry_out(&[with_window(), order.clone()]).await;
         assert_eq!(world.restored(stream).await, writer.digest());
     }
     assert!(world.status(stream).await.description.trim.is_some());
@@ -121,13 +115,9 @@ async fn a_restored_stream_continues_from_its_initial_data() {
 #[tokio::test]
 async fn a_moment_before_the_window_is_refused_with_the_earliest_one() {
     let (world, mut writer) = World::ordering(order_of(STREAM)).await;
-    for _ in 0..4 {
-        writer.write_some(40).await;
-        world.settle().await;
-    }
+    world.run_rounds(&mut writer, 4).await;
     let (stream, order) = beginning(2, moment(writer.moments[3].0));
-    world.order(&[order_of(STREAM), order]);
-    world.settle().await;
+    world.carry_out(&[order_of(STREAM), order]).await;
     let failure = world.reported(stream).failure.unwrap();
     // 120 seconds after the start of the clock.
     assert_eq!(
@@ -141,22 +131,17 @@ async fn a_moment_before_the_window_is_refused_with_the_earliest_one() {
 #[tokio::test]
 async fn a_deleted_stream_can_be_restored_from_its_archive() {
     let (world, mut writer) = World::ordering(with_window()).await;
-    for _ in 0..3 {
-        writer.write_some(40).await;
-        world.settle().await;
-    }
+    world.run_rounds(&mut writer, 3).await;
     world.log.delete(Delete { stream: STREAM }).await.unwrap();
     let (written_at, digest) = writer.moments[100];
     let (stream, order) = beginning(2, moment(written_at));
-    world.order(&[with_window(), order]);
-    world.settle().await;
+    world.carry_out(&[with_window(), order]).await;
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.image.digest(), digest);
 
     world.clock.advance(Duration::from_secs(60));
     let (stream, order) = beginning(3, moment(world.clock.wall()));
-    world.order(&[with_window(), order]);
-    world.settle().await;
+    world.carry_out(&[with_window(), order]).await;
     let failure = world.reported(stream).failure.unwrap();
     assert!(
         failure.contains("it was deleted from the log, and its archive ends at 2023-11-14T22:15:20Z"),
@@ -177,23 +162,15 @@ async fn a_copy_contains_no_records_that_the_log_has_lost() {
     world.log.lose_all_but(laggard);
 
     let (stream, order) = beginning(2, moment(world.clock.wall()));
-    world.order(&[order]);
-    world.settle().await;
+    world.carry_out(&[order]).await;
     assert_eq!(world.reported(stream).failure, None);
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.image.digest(), left);
 
     // The log still had all records when the copy was requested.
-    let all = from_one(wire::Moment {
-        stream: STREAM.to_bits(),
-        at_millis: world.clock.wall().as_unix_millis(),
-        begins_with_snapshot: false,
-        upto_lsn: 80,
-        slots: Vec::new(),
-    });
+    let all = moment_upto(world.clock.wall().as_unix_millis(), 80);
     let (stream, order) = beginning(3, all);
-    world.order(&[order]);
-    world.settle().await;
+    world.carry_out(&[order]).await;
     let failure = world.reported(stream).failure.unwrap();
     assert!(
         failure.contains("has only 40 of the 80 records that stream-0-1 had"),
@@ -226,8 +203,7 @@ async fn an_import_takes_all_libraries_but_only_keys_of_the_slots_that_have_not_
     image.write_metadata(MetadataChange::Notify { classes }).unwrap();
     let mut file = Vec::new();
     rdb::write(&image, &[], &mut file).unwrap();
-    let path = Path::from("imports/dump.rdb");
-    world.faulty.inner.put(&path, PutPayload::from(file)).await.unwrap();
+    world.put("imports/dump.rdb", file).await;
 
     let (stream, mut order) = beginning(2, Origin::RdbFile("imports/dump.rdb".to_owned()));
     let without: u32 = key_slot(b"bar").get().into();
@@ -241,8 +217,7 @@ async fn an_import_takes_all_libraries_but_only_keys_of_the_slots_that_have_not_
             last: 16383,
         },
     ];
-    world.order(&[order]);
-    world.settle().await;
+    world.carry_out(&[order]).await;
     let mut begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.manifest.keys, 2);
     assert_eq!(begun.image.metadata().libraries, image.metadata().libraries);
@@ -259,11 +234,10 @@ async fn an_import_takes_all_libraries_but_only_keys_of_the_slots_that_have_not_
 #[tokio::test]
 async fn a_compressed_file_is_imported() {
     let world = World::new(1);
-    let (name, file) = ("imports/dump.rdb", PutPayload::from_static(super::compressed::LZ4));
-    world.faulty.inner.put(&Path::from(name), file).await.unwrap();
+    let name = "imports/dump.rdb";
+    world.put(name, super::compressed::LZ4).await;
     let (stream, order) = beginning(2, Origin::RdbFile(name.to_owned()));
-    world.order(&[order]);
-    world.settle().await;
+    world.carry_out(&[order]).await;
     let mut begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.image.string(b"foo").unwrap().unwrap().len(), 200_000);
 }
@@ -272,10 +246,8 @@ async fn a_compressed_file_is_imported() {
 async fn a_file_that_unpacks_to_too_much_is_refused_even_if_its_keys_are_of_other_shards() {
     let world = World::new(1).with_options(|options| options.memory_bytes_max = 100_000);
     let (stream, order) = importing(&world, 2, &[("bar", 1)]).await;
-    let (name, file) = ("imports/2.rdb", PutPayload::from_static(super::compressed::LZ4));
-    world.faulty.inner.put(&Path::from(name), file).await.unwrap();
-    world.order(&[order]);
-    world.settle().await;
+    world.put("imports/2.rdb", super::compressed::LZ4).await;
+    world.carry_out(&[order]).await;
     let failure = world.reported(stream).failure.unwrap();
     assert!(failure.contains("unpacks to more than 191200 bytes"), "{failure}");
 }
@@ -290,11 +262,7 @@ async fn importing(world: &World, number: u32, keys: &[(&str, usize)]) -> (Strea
     }
     let (mut file, name) = (Vec::new(), format!("imports/{number}.rdb"));
     rdb::write(&image, &[], &mut file).unwrap();
-    let objects = &world.faulty.inner;
-    objects
-        .put(&Path::from(name.as_str()), PutPayload::from(file))
-        .await
-        .unwrap();
+    world.put(name.as_str(), file).await;
     let (stream, mut order) = beginning(number, Origin::RdbFile(name));
     let slot = key_slot(keys[0].0.as_bytes()).get().into();
     order.slots = vec![wire::SlotRange {
@@ -308,8 +276,7 @@ async fn importing(world: &World, number: u32, keys: &[(&str, usize)]) -> (Strea
 async fn an_rdb_file_may_be_larger_than_the_memory_for_one_shard() {
     let world = World::new(1).with_options(|options| options.memory_bytes_max = 1 << 20);
     let (stream, order) = importing(&world, 2, &[("foo", 10), ("bar", 2 << 20)]).await;
-    world.order(&[order]);
-    world.settle().await;
+    world.carry_out(&[order]).await;
     assert_eq!(world.reported(stream).failure, None);
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.manifest.keys, 1);
@@ -339,8 +306,7 @@ async fn an_import_that_needs_too_much_memory_is_refused_with_a_hint() {
     for (number, (memory_bytes, value_bytes, expected)) in (2..).zip(cases) {
         let (stream, mut order) = importing(&world, number, &[("foo", value_bytes)]).await;
         order.memory_bytes = memory_bytes;
-        world.order(&[order]);
-        world.settle().await;
+        world.carry_out(&[order]).await;
         let failure = world.reported(stream).failure;
         let is_as_expected = match (&failure, expected) {
             (Some(failure), Some(expected)) => failure.contains(expected),
@@ -356,8 +322,7 @@ async fn a_moment_from_before_a_lower_memory_limit_needs_the_memory_of_that_time
     Writer::of(&world, STREAM, true).await.write_some(40).await;
     let (stream, mut order) = beginning(2, moment(world.clock.wall()));
     order.memory_bytes = 100;
-    world.order(&[with_window(), order]);
-    world.settle().await;
+    world.carry_out(&[with_window(), order]).await;
     let reported = world.reported(stream);
     assert!(
         reported
@@ -372,13 +337,7 @@ async fn a_moment_from_before_a_lower_memory_limit_needs_the_memory_of_that_time
 #[tokio::test(start_paused = true)]
 async fn a_failed_import_names_the_file_and_says_whether_a_retry_may_succeed() {
     let world = World::new(1);
-    let path = Path::from("imports/bad.rdb");
-    world
-        .faulty
-        .inner
-        .put(&path, PutPayload::from_static(b"no RDB file"))
-        .await
-        .unwrap();
+    world.put("imports/bad.rdb", "no RDB file").await;
     let cases = [
         ("imports/none.rdb", "imports/none.rdb is not in the object store", false),
         ("imports/bad.rdb", "imports/bad.rdb cannot be imported", true),
@@ -390,8 +349,7 @@ async fn a_failed_import_names_the_file_and_says_whether_a_retry_may_succeed() {
     ];
     for (number, (file, reason, is_final)) in (2..).zip(cases) {
         let (stream, order) = beginning(number, Origin::RdbFile(file.to_owned()));
-        world.order(&[order]);
-        world.settle().await;
+        world.carry_out(&[order]).await;
         let reported = world.reported(stream);
         let failure = reported.failure.unwrap();
         assert!(failure.contains(reason), "{failure}");
@@ -405,12 +363,7 @@ async fn a_file_that_is_still_being_copied_is_imported_once_it_is_complete() {
     let (stream, order) = importing(&world, 2, &[("foo", 10)]).await;
     let (objects, path) = (&world.faulty.inner, Path::from("imports/2.rdb"));
     let whole = objects.get(&path).await.unwrap().bytes().await.unwrap();
-    let put = async |bytes| {
-        objects
-            .put(&path, PutPayload::from_bytes(whole.slice(..bytes)))
-            .await
-            .unwrap()
-    };
+    let put = async |bytes| world.put(path.clone(), whole.slice(..bytes)).await;
     put(whole.len() / 2).await;
     world.order(&[order]);
     let copying = async {
@@ -443,14 +396,11 @@ async fn a_stream_never_begins_with_snapshots_of_another_platform() {
         cluster: "theirs".to_owned(),
         ..order.clone()
     };
-    world.order(&[theirs]);
-    world.settle().await;
+    world.carry_out(&[theirs]).await;
     assert_eq!(world.reported(stream).snapshots.len(), 1);
 
-    world.order(&[]);
-    world.settle().await;
-    world.order(&[order]);
-    world.settle().await;
+    world.carry_out(&[]).await;
+    world.carry_out(&[order]).await;
     let reported = world.reported(stream);
     assert!(reported.unlisted && reported.snapshots.is_empty(), "{reported:?}");
     let failure = reported.failure.unwrap();
@@ -467,16 +417,9 @@ async fn a_position_within_a_turn_restores_the_data_before_the_turn() {
     let after = source.digest();
     source.write_some(1).await;
     for (number, upto_lsn, digest) in [(2, 5, before), (3, 6, before), (4, 8, before), (5, 9, after)] {
-        let moment = from_one(wire::Moment {
-            stream: STREAM.to_bits(),
-            at_millis: 0,
-            begins_with_snapshot: false,
-            upto_lsn,
-            slots: Vec::new(),
-        });
+        let moment = moment_upto(0, upto_lsn);
         let (stream, order) = beginning(number, moment);
-        world.order(&[with_window(), order]);
-        world.settle().await;
+        world.carry_out(&[with_window(), order]).await;
         assert_eq!(world.reported(stream).failure, None);
         let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
         assert_eq!(begun.image.digest(), digest, "up to {upto_lsn}");
@@ -499,16 +442,9 @@ async fn a_copy_of_now_has_all_acknowledged_writes_despite_clock_skew() {
         source.write_some(later).await;
         world.settle().await;
         for (number, upto_lsn, digest) in [(number, 40, acknowledged), (number + 1, 0, source.moments[9].1)] {
-            let moment = from_one(wire::Moment {
-                stream: STREAM.to_bits(),
-                at_millis: now.as_unix_millis(),
-                begins_with_snapshot: false,
-                upto_lsn,
-                slots: Vec::new(),
-            });
+            let moment = moment_upto(now.as_unix_millis(), upto_lsn);
             let (stream, order) = beginning(number, moment);
-            world.order(&[with_window(), order]);
-            world.settle().await;
+            world.carry_out(&[with_window(), order]).await;
             assert_eq!(world.reported(stream).failure, None);
             let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
             assert_eq!(begun.image.digest(), digest, "up to {upto_lsn}");
@@ -525,8 +461,7 @@ async fn a_copy_has_the_time_of_its_moment_and_not_that_of_the_snapshotter() {
     let at = WallTime::from_unix_millis(world.clock.wall().as_unix_millis() + 5);
     world.clock.advance(Duration::from_secs(1_000_000));
     let (stream, order) = beginning(2, moment(at));
-    world.order(&[order]);
-    world.settle().await;
+    world.carry_out(&[order]).await;
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.manifest.written_at, at);
 }

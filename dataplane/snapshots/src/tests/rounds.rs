@@ -1,7 +1,6 @@
 //! Rounds: which snapshots are created, which records the log drops, and which files are removed.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use object_store::ObjectStoreExt;
@@ -89,8 +88,7 @@ async fn a_snapshot_is_created_only_when_it_is_due() {
         begun_from_millis: world.clock.wall().as_unix_millis() + 5000,
         ..order_of(STREAM)
     };
-    world.order(&[asked]);
-    world.settle().await;
+    world.carry_out(&[asked]).await;
     let reported = world.reported(STREAM);
     assert_eq!(lsns(&reported), [3, 4, 4]);
     let begun_at = reported.snapshots[2].begun_at_millis;
@@ -172,10 +170,7 @@ async fn data_that_cannot_be_read_back_does_not_count() {
 #[tokio::test(start_paused = true)]
 async fn a_missing_snapshot_after_a_trim_is_reported_and_nothing_is_removed() {
     let (world, mut writer) = World::ordering(order_of(STREAM)).await;
-    for _ in 0..3 {
-        writer.write_some(40).await;
-        world.settle().await;
-    }
+    world.run_rounds(&mut writer, 3).await;
     let contents = world.clean.contents(STREAM).await.unwrap();
     let newest = &contents.snapshots[1].manifest;
     let status = world.status(STREAM).await.description;
@@ -238,10 +233,7 @@ async fn a_snapshot_of_another_history_is_not_used() {
     ];
     for (window, reason) in cases {
         let (world, mut writer) = World::ordering(order_of(STREAM)).await;
-        for _ in 0..2 {
-            writer.write_some(40).await;
-            world.settle().await;
-        }
+        world.run_rounds(&mut writer, 2).await;
         let mut other = world.clean.contents(STREAM).await.unwrap().snapshots.pop().unwrap();
         other.manifest.chain = Chain::from_stored(7);
         let stored = other.manifest.encode().unwrap().into();
@@ -262,10 +254,7 @@ async fn a_snapshot_of_another_history_is_not_used() {
 async fn snapshots_with_lost_records_are_set_aside_and_new_ones_follow() {
     for window in [0, 10_000] {
         let (world, mut writer) = World::ordering(with_window(window)).await;
-        for _ in 0..2 {
-            writer.write_some(40).await;
-            world.settle().await;
-        }
+        world.run_rounds(&mut writer, 2).await;
         let (left, laggard) = (writer.digest(), world.log.laggard());
         writer.write_new(40).await;
         world.settle().await;
@@ -300,15 +289,9 @@ async fn snapshots_with_lost_records_are_set_aside_and_new_ones_follow() {
 #[tokio::test]
 async fn snapshots_are_kept_if_all_of_them_have_lost_records() {
     let (world, mut writer) = World::ordering(order_of(STREAM)).await;
-    for _ in 0..2 {
-        writer.write_some(40).await;
-        world.settle().await;
-    }
+    world.run_rounds(&mut writer, 2).await;
     let laggard = world.log.laggard();
-    for _ in 0..2 {
-        writer.write_some(40).await;
-        world.settle().await;
-    }
+    world.run_rounds(&mut writer, 2).await;
     let before = world.clean.objects.list(&folder(STREAM)).await.unwrap().len();
     world.log.lose_all_but(laggard);
     world.clock.advance(Duration::from_secs(2));
@@ -323,10 +306,7 @@ async fn snapshots_are_kept_if_all_of_them_have_lost_records() {
 #[tokio::test]
 async fn a_lost_snapshot_is_replaced_with_the_help_of_the_archive() {
     let (world, mut writer) = World::ordering(with_window(1000)).await;
-    for _ in 0..3 {
-        writer.write_some(40).await;
-        world.settle().await;
-    }
+    world.run_rounds(&mut writer, 3).await;
     let contents = world.clean.contents(STREAM).await.unwrap();
     for lost in &contents.snapshots[1..] {
         let file = Path::from(lost.manifest.file.as_str());
@@ -362,7 +342,7 @@ async fn a_failed_store_is_reported_and_work_continues_when_it_is_back() {
         [39, 40],
         "the known snapshots are still reported"
     );
-    assert!(world.clean.counts().failures.load(Relaxed) == 0);
+    assert!(world.clean.counts().failures.get() == 0);
 
     world.faulty.set_down(false);
     world.settle().await;
@@ -388,8 +368,7 @@ async fn all_files_of_a_stream_are_removed_on_request() {
         remove: true,
         ..with_window(1000)
     };
-    world.order(&[remove, order_of(other)]);
-    world.settle().await;
+    world.carry_out(&[remove, order_of(other)]).await;
     assert!(world.clean.objects.list(&folder(STREAM)).await.unwrap().is_empty());
     let reported = world.reported(STREAM);
     assert!(reported.removed && reported.snapshots.is_empty());
@@ -400,17 +379,13 @@ async fn all_files_of_a_stream_are_removed_on_request() {
 #[tokio::test]
 async fn removing_a_stream_keeps_the_files_of_another_platform() {
     let (world, mut theirs) = World::ordering(order_of(STREAM)).await;
-    for _ in 0..2 {
-        theirs.write_some(40).await;
-        world.settle().await;
-    }
+    world.run_rounds(&mut theirs, 2).await;
     let remove = wire::StreamOrder {
         remove: true,
         cluster: "ours".to_owned(),
         ..order_of(STREAM)
     };
-    world.order(&[remove]);
-    world.settle().await;
+    world.carry_out(&[remove]).await;
     let reported = world.reported(STREAM);
     assert!(reported.removed && !reported.unlisted, "{reported:?}");
     assert!(world.status(STREAM).await.description.trim.is_some());
@@ -425,15 +400,10 @@ async fn nothing_is_removed_from_the_store_of_another_platform() {
     world.settle().await;
 
     // Another store is mounted in its place.
-    let objects = &world.faulty.inner;
-    objects
-        .put(&Path::from(STORE_NAME), r#"{"id":"theirs"}"#.into())
-        .await
-        .unwrap();
+    world.put(STORE_NAME, r#"{"id":"theirs"}"#).await;
     let contents = world.clean.contents(STREAM).await.unwrap();
     for snapshot in &contents.snapshots {
-        let manifest = snapshot.name.manifest(STREAM);
-        objects.put(&manifest, "of a later version".into()).await.unwrap();
+        world.put(snapshot.name.manifest(STREAM), "of a later version").await;
     }
     let before = world.clean.objects.list(&folder(STREAM)).await.unwrap();
     let remove = wire::StreamOrder {
@@ -608,10 +578,7 @@ async fn a_full_log_takes_writes_again_once_a_snapshotter_is_active() {
         let mut writer = Writer::of(&world, STREAM, false).await;
         if had_snapshots {
             world.order(&[order_of(STREAM)]);
-            for _ in 0..3 {
-                writer.write_some(40).await;
-                world.settle().await;
-            }
+            world.run_rounds(&mut writer, 3).await;
         }
         while world.status(STREAM).await.retained_bytes < limit_bytes {
             if writes_new_keys {
@@ -620,8 +587,7 @@ async fn a_full_log_takes_writes_again_once_a_snapshotter_is_active() {
                 writer.write_some(10).await;
             }
         }
-        world.order(&[order_of(STREAM)]);
-        world.settle().await;
+        world.carry_out(&[order_of(STREAM)]).await;
         let retained_bytes = world.status(STREAM).await.retained_bytes;
         assert!(
             retained_bytes < 500,
@@ -666,8 +632,7 @@ async fn many_shards_with_few_records_do_not_fill_the_log_forever() {
     for stream in streams {
         writers.push(Writer::of(&world, stream, false).await);
     }
-    world.order(&streams.map(order_of));
-    world.settle().await;
+    world.carry_out(&streams.map(order_of)).await;
     for writer in &mut writers {
         write_little(writer).await;
     }
@@ -718,8 +683,7 @@ async fn a_requested_snapshot_does_not_keep_a_full_log_full() {
         begun_from_millis,
         ..order_of(STREAM)
     };
-    world.order(&[asked]);
-    world.settle().await;
+    world.carry_out(&[asked]).await;
     let reported = world.reported(STREAM);
     assert_eq!(lsns(&reported), [19, 20]);
     assert!(reported.snapshots[1].begun_at_millis >= begun_from_millis);
@@ -762,8 +726,7 @@ async fn a_damaged_first_manifest_is_fatal_only_if_the_stream_began_with_data() 
             begins_with_snapshot,
             ..order_of(STREAM)
         };
-        world.order(&[order_of(STREAM)]);
-        world.settle().await;
+        world.carry_out(&[order_of(STREAM)]).await;
         let first = world.clean.contents(STREAM).await.unwrap().snapshots.remove(0);
         let path = first.name.manifest(STREAM);
         world.clean.objects.put(&path, "damaged".into()).await.unwrap();
@@ -782,10 +745,7 @@ async fn a_damaged_first_manifest_is_fatal_only_if_the_stream_began_with_data() 
 async fn a_damaged_snapshot_of_an_idle_shard_is_replaced() {
     for newer in [0, 1] {
         let (world, mut writer) = World::ordering(with_window(10_000)).await;
-        for _ in 0..3 {
-            writer.write_some(40).await;
-            world.settle().await;
-        }
+        world.run_rounds(&mut writer, 3).await;
         let snapshots = world.clean.contents(STREAM).await.unwrap().snapshots;
         let damaged = &snapshots[snapshots.len() - 1 - newer].manifest.file;
         world.faulty.inner.delete(&Path::from(damaged.as_str())).await.unwrap();

@@ -1,20 +1,21 @@
 //! Loading of snapshots: which ones are returned, and which are refused.
 
 use std::pin::pin;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Barrier, Mutex};
 use std::time::Duration;
 
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
+use tenure_engine::rdb::Subset;
 use tenure_types::Lsn;
 use tokio::time::timeout;
 
 use super::STREAM;
+use super::origins::with_window;
 use super::world::{OPTIONS, RETRY_POLICY, World, Writer, order_of};
 use crate::names::PartName;
 use crate::store::PIECES_LOADED_MAX;
-use crate::{LoadError, Manifest, Store};
+use crate::{LoadError, Loaded, Manifest, OnProgress, Store};
 
 /// Creates a world whose store has two snapshots. Returns it with the paths of their files, the older one first, and the writer.
 async fn with_two_snapshots() -> (World, Vec<Path>, Writer) {
@@ -43,6 +44,10 @@ async fn newest_lsn(store: &Store) -> Result<Option<u64>, LoadError> {
     Ok(newest.map(|loaded| Lsn::count(loaded.manifest.lsn)))
 }
 
+async fn load_with(store: &Store, on_progress: OnProgress) -> Result<Option<Loaded>, LoadError> {
+    store.load_newest(STREAM, &Subset::all(), OPTIONS, on_progress).await
+}
+
 #[tokio::test]
 async fn a_damaged_snapshot_is_skipped_and_never_returned() {
     type Change = fn(&mut Vec<u8>);
@@ -60,11 +65,7 @@ async fn a_damaged_snapshot_is_skipped_and_never_returned() {
         assert_eq!(newest_lsn(&world.clean).await.unwrap(), Some(59));
         replace(&world, &files[1], change).await;
         assert_eq!(newest_lsn(&world.clean).await.unwrap(), Some(30), "{damage}");
-        assert_eq!(
-            world.clean.counts().damaged.load(Relaxed),
-            1,
-            "{damage}: the damage is counted"
-        );
+        assert_eq!(world.clean.counts().damaged.get(), 1, "{damage}: the damage is counted");
         replace(&world, &files[0], change).await;
         let error = newest_lsn(&world.clean).await.unwrap_err();
         assert!(
@@ -87,17 +88,7 @@ async fn loading_reports_the_snapshot_and_its_progress() {
         let entry = (Lsn::count(manifest.lsn), read_bytes);
         recorder.lock().unwrap().push(entry);
     };
-    let loaded = world
-        .clean
-        .load_newest(
-            STREAM,
-            &tenure_engine::rdb::Subset::all(),
-            OPTIONS,
-            Arc::new(on_progress),
-        )
-        .await
-        .unwrap()
-        .unwrap();
+    let loaded = load_with(&world.clean, Arc::new(on_progress)).await.unwrap().unwrap();
     assert_eq!(Lsn::count(loaded.manifest.lsn), 30);
     let mut progress = progress.lock().unwrap().clone();
     progress.dedup();
@@ -128,17 +119,7 @@ async fn snapshots_are_loaded_concurrently() {
                 both.wait();
             }
         };
-        let store = &world.clean;
-        async move {
-            store
-                .load_newest(
-                    STREAM,
-                    &tenure_engine::rdb::Subset::all(),
-                    OPTIONS,
-                    Arc::new(on_progress),
-                )
-                .await
-        }
+        load_with(&world.clean, Arc::new(on_progress))
     });
     let loaded = futures::future::join_all(loads).await;
     assert!(loaded.iter().all(|loaded| matches!(loaded, Ok(Some(_)))));
@@ -203,9 +184,9 @@ async fn a_manifest_is_cached_while_its_listing_stays_the_same() {
     let (world, files, _) = with_two_snapshots().await;
     let store = Store::new(Arc::clone(&world.faulty.inner), RETRY_POLICY);
     let read = async || {
-        let before = store.counts().store_read_bytes.load(Relaxed);
+        let before = store.counts().store_read_bytes.get();
         let contents = store.contents(STREAM).await.unwrap();
-        (contents, store.counts().store_read_bytes.load(Relaxed) - before)
+        (contents, store.counts().store_read_bytes.get() - before)
     };
     let (first, bytes) = read().await;
     let (second, bytes_again) = read().await;
@@ -238,15 +219,8 @@ async fn a_folder_can_be_the_object_store() {
     let files = object_store::local::LocalFileSystem::new_with_prefix(&path).unwrap();
     let world = World::over(Arc::new(files) as Arc<dyn ObjectStore>, 1);
     let mut writer = Writer::of(&world, STREAM, true).await;
-    let with_window = tenure_wire::control_v1::StreamOrder {
-        restore_window_seconds: 1_000_000,
-        ..order_of(STREAM)
-    };
-    world.order(&[with_window]);
-    for _ in 0..4 {
-        writer.write_some(40).await;
-        world.settle().await;
-    }
+    world.order(&[with_window()]);
+    world.run_rounds(&mut writer, 4).await;
     assert_eq!(newest_lsn(&store).await.unwrap(), Some(159));
     assert_eq!(world.restored(STREAM).await, writer.digest());
 

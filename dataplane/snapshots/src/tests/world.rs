@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use object_store::ObjectStore;
 use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
 use tenure_engine::slices::Slicing;
 use tenure_engine::{DatabaseNumber, Effect, Image, ImageOptions, MetadataChange};
 use tenure_log::{
@@ -136,14 +137,10 @@ impl World {
         let orders = wire::SnapshotterOrders {
             works: true,
             streams: self.orders.lock().unwrap().clone(),
-            refusal: None,
             // Present only until the store has a name.
             platform: report.store.is_empty().then(|| "ours".to_owned()),
             control_process: 1,
-            generation: 0,
-            is_partial: false,
-            number: 0,
-            withdrawn: Vec::new(),
+            ..wire::SnapshotterOrders::default()
         };
         self.snapshotter.handle_answer(report, orders);
     }
@@ -152,6 +149,25 @@ impl World {
     pub(super) async fn settle(&self) {
         self.accept_store().await;
         while self.snapshotter.pass().await {}
+    }
+
+    /// Gives the snapshotter these orders, and lets it work until nothing is due.
+    pub(super) async fn carry_out(&self, orders: &[wire::StreamOrder]) {
+        self.order(orders);
+        self.settle().await;
+    }
+
+    /// Runs this many rounds. Before each, the writer writes enough for a snapshot to be due.
+    pub(super) async fn run_rounds(&self, writer: &mut Writer, rounds: usize) {
+        for _ in 0..rounds {
+            writer.write_some(40).await;
+            self.settle().await;
+        }
+    }
+
+    /// Stores an object, without injected faults.
+    pub(super) async fn put(&self, path: impl Into<Path>, bytes: impl Into<PutPayload>) {
+        self.faulty.inner.put(&path.into(), bytes.into()).await.unwrap();
     }
 
     /// Lets the control plane accept the store, without receiving any other report.
@@ -247,15 +263,7 @@ pub(super) fn order_of(stream: StreamId) -> wire::StreamOrder {
         cluster: "orders".to_owned(),
         shard: "0001".to_owned(),
         slots: vec![wire::SlotRange { first: 0, last: 16383 }],
-        restore_window_seconds: 0,
-        begun_from_millis: 0,
-        origin: None,
-        remove: false,
-        begins_with_snapshot: false,
-        memory_bytes: 0,
-        archive_bytes_max: 0,
-        stored_bytes_max: 0,
-        asleep_in_epoch: None,
+        ..wire::StreamOrder::default()
     }
 }
 
