@@ -10,9 +10,9 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -22,7 +22,7 @@ use tenure_tenant::process::{Account, Share};
 use tenure_types::TenantId;
 use tracing::{error, warn};
 
-use super::desired_file::{DesiredFileError, io_error};
+use super::desired_file::{DesiredFileError, io_error, write};
 use crate::layout::PluginLayout;
 
 /// SHA-256 of a module, which identifies it.
@@ -272,17 +272,6 @@ impl Module for Charged {
 /// Returns the id of a module.
 pub(super) fn id_of(bytes: &[u8]) -> ModuleId {
     Sha256::digest(bytes).into()
-}
-
-fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    // A file left by a crash may have other permissions.
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
 }
 
 /// Returns `None` if the file doesn't exist.

@@ -42,20 +42,13 @@ impl World {
     }
 
     fn node(&self, seed: u64) -> DataNode {
-        self.node_with(DataNodeOptions::new(NodeId::new(1), seed))
+        self.node_with(DataNodeOptions::new(NodeId::new(1), seed), self.log.clone())
     }
 
-    fn node_with(&self, options: DataNodeOptions) -> DataNode {
-        let log = self.log.clone();
+    fn node_with(&self, options: DataNodeOptions, log: impl Log + Clone + 'static) -> DataNode {
         let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
-        DataNode::start(
-            options,
-            Arc::clone(&self.clock) as Arc<dyn Clock>,
-            factory,
-            None,
-            tenure_tenant::testing::compiler(),
-        )
-        .unwrap()
+        let clock = Arc::clone(&self.clock);
+        DataNode::start(options, clock, factory, None, tenure_tenant::testing::compiler()).unwrap()
     }
 
     fn control(&self) -> Control {
@@ -104,18 +97,27 @@ fn desired(generation: u64, clusters: impl Into<Vec<wire::Cluster>>) -> Desired 
     }
 }
 
-fn down(desired: Desired) -> Result<Down, std::fmt::Error> {
-    let message = Some(down::Message::Desired(desired));
-    Ok(Down { message })
+/// Runs a session in which the control plane sends one message.
+async fn receive(control: &Control, node: &DataNode, message: down::Message) -> Ended {
+    let downs = stream::iter([Ok::<_, Infallible>(Down { message: Some(message) })]);
+    control.receive(node, downs, &mpsc::channel(1).0).await
+}
+
+/// Gives the node a desired state.
+async fn want(control: &Control, generation: u64, clusters: impl Into<Vec<wire::Cluster>>) {
+    control.accept(desired(generation, clusters)).await.unwrap();
 }
 
 async fn soon<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(SOON, what).await.unwrap()
 }
 
+async fn connect(cluster: &wire::Cluster) -> Peer<TcpStream> {
+    Peer(TcpStream::connect(address(cluster)).await.unwrap())
+}
+
 async fn set(cluster: &wire::Cluster) {
-    let mut peer = Peer(TcpStream::connect(address(cluster)).await.unwrap());
-    peer.ask("SET k v", "+OK\r\n").await;
+    connect(cluster).await.ask("SET k v", "+OK\r\n").await;
 }
 
 /// Runs `test` while the node applies desired states.
@@ -127,6 +129,17 @@ async fn while_applying<T>(control: &Control, node: &DataNode, test: impl Future
     }
 }
 
+/// Runs `test` while the node applies desired states and sends its reports to `ups`.
+async fn while_reporting(control: &Control, node: &DataNode, ups: &mpsc::Sender<Up>, test: impl Future<Output = ()>) {
+    let telling = Box::pin(async {
+        tokio::select! {
+            () = control.send_reports(node, ups) => panic!("the receiver must stay open"),
+            () = test => {}
+        }
+    });
+    while_applying(control, node, telling).await;
+}
+
 #[tokio::test]
 async fn a_node_serves_the_desired_state_and_after_a_restart_it_needs_no_control_plane() {
     let world = World::new();
@@ -135,13 +148,7 @@ async fn a_node_serves_the_desired_state_and_after_a_restart_it_needs_no_control
     while_applying(&control, &node, async {
         let mut ready = Box::pin(control.ready(&node));
         assert!(futures::poll!(&mut ready).is_pending(), "there is no desired state yet");
-        let ended = control
-            .receive(
-                &node,
-                stream::iter([down(desired(3, [wanted.clone()]))]),
-                &tokio::sync::mpsc::channel(1).0,
-            )
-            .await;
+        let ended = receive(&control, &node, down::Message::Desired(desired(3, [wanted.clone()]))).await;
         assert!(matches!(ended, Ended::ByControlPlane), "{ended}");
         ready.await;
         set(&wanted).await;
@@ -153,7 +160,7 @@ async fn a_node_serves_the_desired_state_and_after_a_restart_it_needs_no_control
     assert_eq!(control.generation(), 3);
     while_applying(&control, &node, async {
         control.ready(&node).await;
-        let mut peer = Peer(TcpStream::connect(address(&wanted)).await.unwrap());
+        let mut peer = connect(&wanted).await;
         peer.ask("GET k", "$1\r\nv\r\n").await;
     })
     .await;
@@ -177,7 +184,7 @@ async fn changes_count_only_in_their_order_and_outlive_a_restart() {
     };
     let control = world.control();
     assert_eq!(control.accept_change(change(0)).await.unwrap(), Acceptance::OutOfStep);
-    control.accept(desired(3, [stays.clone(), goes.clone()])).await.unwrap();
+    want(&control, 3, [stays.clone(), goes.clone()]).await;
     for (after, outcome) in [
         (2, Acceptance::OutOfStep),
         (3, Acceptance::Newer),
@@ -270,7 +277,7 @@ async fn reports_show_that_the_control_plane_sends_an_outdated_state() {
         assert!(sent.recv().await.is_some(), "the introduction");
         assert_eq!(report(&mut sent).await, first_report());
         // Neither side has a state, so nothing is outdated.
-        control.accept(desired(0, [])).await.unwrap();
+        want(&control, 0, []).await;
         assert_eq!(*control.received.refused.borrow(), None);
         control.accept(newest.clone()).await.unwrap();
         until(&mut sent, |report| report.generation == 5).await;
@@ -299,18 +306,12 @@ async fn reports_show_that_the_control_plane_sends_an_outdated_state() {
             control.accept(newest.clone()).await.unwrap();
             until(&mut sent, |report| report.refusals.is_empty()).await;
         }
-        control.accept(desired(4, [])).await.unwrap();
+        want(&control, 4, []).await;
         until(&mut sent, |report| !report.refusals.is_empty()).await;
-        control.accept(desired(6, [])).await.unwrap();
+        want(&control, 6, []).await;
         until(&mut sent, |report| report.generation == 6 && report.refusals.is_empty()).await;
     };
-    let telling = Box::pin(async {
-        tokio::select! {
-            () = control.send_reports(&node, &ups) => panic!("the receiver must stay open"),
-            () = test => {}
-        }
-    });
-    while_applying(&control, &node, telling).await;
+    while_reporting(&control, &node, &ups, test).await;
     node.stop().await;
 }
 
@@ -323,7 +324,7 @@ async fn a_shard_without_initial_data_is_reported_with_the_reason() {
     waits.shards[0].begins_with_snapshot = true;
     let test = async {
         assert!(sent.recv().await.is_some(), "the introduction");
-        control.accept(desired(1, [waits.clone()])).await.unwrap();
+        want(&control, 1, [waits.clone()]).await;
         let latest = until(&mut sent, |report| !report.refusals.is_empty()).await;
         let refusal = &latest.refusals[0];
         assert_eq!(
@@ -333,13 +334,7 @@ async fn a_shard_without_initial_data_is_reported_with_the_reason() {
         assert!(refusal.reason.contains("no snapshot store"), "{}", refusal.reason);
         assert_eq!(latest.replicas[0].standing(), wire::Standing::Broken);
     };
-    let telling = Box::pin(async {
-        tokio::select! {
-            () = control.send_reports(&node, &ups) => panic!("the receiver must stay open"),
-            () = test => {}
-        }
-    });
-    while_applying(&control, &node, telling).await;
+    while_reporting(&control, &node, &ups, test).await;
     node.stop().await;
 }
 
@@ -399,7 +394,7 @@ async fn private_keys_are_never_part_of_debug_output() {
         certificate_pem: "certificate".to_owned(),
         key_pem: "the key".to_owned(),
     });
-    control.accept(desired(4, [secret])).await.unwrap();
+    want(&control, 4, [secret]).await;
     let shown = format!("{control:?}");
     assert!(!shown.contains("the key") && shown.contains("generation: 4"), "{shown}");
 }
@@ -414,25 +409,13 @@ async fn a_state_that_cannot_be_stored_is_not_applied() {
     let in_the_way = world.folder.path().join("desired.new");
     std::fs::create_dir(&in_the_way).unwrap();
     while_applying(&control, &node, async {
-        let ended = control
-            .receive(
-                &node,
-                stream::iter([down(desired(1, [wanted.clone()]))]),
-                &tokio::sync::mpsc::channel(1).0,
-            )
-            .await;
+        let ended = receive(&control, &node, down::Message::Desired(desired(1, [wanted.clone()]))).await;
         assert!(matches!(ended, Ended::NotStored(_)), "{ended}");
         assert_eq!((control.generation(), control.applied.borrow().generation), (0, 0));
         assert!(TcpStream::connect(address(&wanted)).await.is_err());
         // The control plane sends it again in the next session.
         std::fs::remove_dir(&in_the_way).unwrap();
-        control
-            .receive(
-                &node,
-                stream::iter([down(desired(1, [wanted.clone()]))]),
-                &tokio::sync::mpsc::channel(1).0,
-            )
-            .await;
+        receive(&control, &node, down::Message::Desired(desired(1, [wanted.clone()]))).await;
         control.ready(&node).await;
         set(&wanted).await;
     })
@@ -460,7 +443,7 @@ async fn a_state_is_on_disk_before_it_is_applied() {
     let mut generation = 0;
     while !looks.is_finished() {
         generation += 1;
-        control.accept(desired(generation, [])).await.unwrap();
+        want(&control, generation, []).await;
     }
     looks.await.unwrap();
 }
@@ -506,7 +489,7 @@ async fn a_node_introduces_itself_and_reports_changes_and_regular_signs_of_life(
         let message = Some(up::Message::Hello(expected));
         assert_eq!(hello, Some(Up { message }));
         assert_eq!(report(&mut sent).await, first_report());
-        control.accept(desired(9, [good.clone(), bad])).await.unwrap();
+        want(&control, 9, [good.clone(), bad]).await;
         let is_primary = |report: &Report| {
             let standing = i32::from(wire::Standing::Primary);
             report.replicas.iter().any(|replica| replica.standing == standing)
@@ -536,19 +519,13 @@ async fn a_node_introduces_itself_and_reports_changes_and_regular_signs_of_life(
         for _ in 0..2 {
             report(&mut sent).await;
         }
-        control.accept(desired(10, [])).await.unwrap();
+        want(&control, 10, []).await;
         until(&mut sent, |report| {
             report.generation == 10 && report.replicas.is_empty()
         })
         .await;
     };
-    let telling = Box::pin(async {
-        tokio::select! {
-            () = control.send_reports(&node, &ups) => panic!("the receiver must stay open"),
-            () = test => {}
-        }
-    });
-    while_applying(&control, &node, telling).await;
+    while_reporting(&control, &node, &ups, test).await;
     drop(sent);
     soon(control.send_reports(&node, &ups)).await;
     node.stop().await;
@@ -577,13 +554,13 @@ async fn an_invalid_cluster_keeps_its_configuration_and_a_port_in_use_is_retried
     let (served, blocked) = (cluster("served", 1), cluster("blocked", 2));
     let taken = TcpListener::bind(address(&blocked)).unwrap();
     while_applying(&control, &node, async {
-        control.accept(desired(1, [served.clone()])).await.unwrap();
+        want(&control, 1, [served.clone()]).await;
         control.ready(&node).await;
-        let mut peer = Peer(TcpStream::connect(address(&served)).await.unwrap());
+        let mut peer = connect(&served).await;
         peer.ask("SET k v", "+OK\r\n").await;
         let mut unusable = served.clone();
         unusable.spec.clear();
-        control.accept(desired(2, [unusable, blocked.clone()])).await.unwrap();
+        want(&control, 2, [unusable, blocked.clone()]).await;
         let mut applied = control.applied.subscribe();
         let refused = |applied: &Applied| applied.generation == 2 && applied.refused.len() == 2;
         applied.wait_for(refused).await.unwrap();
@@ -641,11 +618,7 @@ async fn reported_engine_versions_are_valid_until_the_session_ends() {
         is_silent: true,
     };
     let engines = wire::Engines { nodes: vec![upgraded] };
-    let message = Some(down::Message::Engines(engines));
-    let latest: Result<_, std::fmt::Error> = Ok(Down { message });
-    control
-        .receive(&node, stream::iter([latest]), &tokio::sync::mpsc::channel(1).0)
-        .await;
+    receive(&control, &node, down::Message::Engines(engines)).await;
     let platform = node.tenants.platform();
     let known = || [2, 3].map(|other| platform.borrow().version_of(NodeId::new(other), old));
     assert_eq!(known(), [Some(new), None], "node 3 is lost");

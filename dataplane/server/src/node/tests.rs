@@ -59,6 +59,17 @@ impl World {
         self.start_with(self.log.clone(), node, clusters).await
     }
 
+    /// Starts a node, and waits until it is ready.
+    async fn start_ready(&self, node: NodeId, clusters: Vec<ClusterLayout>) -> DataNode {
+        let node = self.start(node, clusters).await;
+        ready(&node).await;
+        node
+    }
+
+    async fn start_with_options(&self, options: DataNodeOptions, clusters: Vec<ClusterLayout>) -> DataNode {
+        self.start_from(options, self.log.clone(), compiler(), clusters).await
+    }
+
     /// Starts a node with its own client of the log.
     async fn start_with(
         &self,
@@ -170,6 +181,16 @@ async fn apply(node: &DataNode, clusters: Vec<ClusterLayout>) -> Vec<Refused> {
     tokio::time::timeout(SOON, applied).await.unwrap()
 }
 
+/// Checks that exactly one thing was refused: a cluster, or one of its streams, with a reason that contains this text.
+#[track_caller]
+fn assert_refused(refused: &[Refused], cluster: &str, stream: Option<StreamId>, reason: &str) {
+    let [refused] = refused else {
+        panic!("{refused:?}");
+    };
+    assert_eq!((&*refused.cluster.name, refused.stream), (cluster, stream));
+    assert!(refused.reason.contains(reason), "{}", refused.reason);
+}
+
 async fn ready(node: &DataNode) {
     tokio::time::timeout(SOON, node.ready()).await.unwrap();
 }
@@ -196,8 +217,7 @@ async fn reported(node: &DataNode, is_so: impl Fn(&[ReplicaReport]) -> bool) -> 
 async fn replicas_can_be_added_and_removed_while_others_serve() {
     let world = World::new();
     let (stays, goes) = (named("stays", 1), named("goes", 2));
-    let node = world.start(NODE, vec![stays.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![stays.clone()]).await;
     let mut peer = connect(address(&stays)).await;
     peer.ask("SET k v", "+OK\r\n").await;
     let before = reported(&node, |report| report[0].keys == 1).await;
@@ -230,8 +250,7 @@ async fn shards_with_initial_data_serve_it() {
     let world = World::new();
     let mut clusters = [named("restored", RESTORED), named("new", 1)];
     clusters[0].shards[0].begins_with_snapshot = true;
-    let node = world.start(NODE, clusters.to_vec()).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, clusters.to_vec()).await;
     connect(address(&clusters[0]))
         .await
         .ask("GET origin", "$1\r\nv\r\n")
@@ -264,8 +283,7 @@ async fn shown(measurer: &Measurer, registry: &Registry) -> (BTreeSet<String>, f
 async fn a_shard_has_metrics_while_it_is_hosted_and_its_worker_answers() {
     let world = World::new();
     let (stays, goes) = (named("stays", 1), named("goes", 2));
-    let node = world.start(NODE, vec![stays.clone(), goes.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![stays.clone(), goes.clone()]).await;
     let registry = Registry::new();
     let measurer = node.register_metrics(&registry).unwrap();
     assert!(
@@ -285,8 +303,7 @@ async fn a_shard_has_metrics_while_it_is_hosted_and_its_worker_answers() {
 #[tokio::test]
 async fn a_node_can_start_empty_and_distributes_new_replicas_among_its_workers() {
     let world = World::new();
-    let node = world.start(NODE, Vec::new()).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, Vec::new()).await;
     assert_eq!(node.report(), []);
     let clusters: Vec<_> = (1..=4).map(|number| named(&format!("c{number}"), number)).collect();
     assert_eq!(apply(&node, clusters.clone()).await, []);
@@ -315,18 +332,8 @@ async fn a_shard_whose_port_is_in_use_is_refused_and_hosted_once_the_port_is_fre
     let taken = TcpListener::bind(address(&blocked)).unwrap();
     let clusters = vec![blocked.clone(), good.clone()];
     let refused = apply(&node, clusters.clone()).await;
-    let [refused] = &refused[..] else {
-        panic!("{refused:?}");
-    };
-    assert_eq!(
-        (&*refused.cluster.name, refused.stream),
-        ("blocked", Some(blocked.shards[0].stream))
-    );
-    assert!(
-        refused.reason.contains(&address(&blocked).to_string()),
-        "{}",
-        refused.reason
-    );
+    let reason = address(&blocked).to_string();
+    assert_refused(&refused, "blocked", Some(blocked.shards[0].stream), &reason);
     ready(&node).await;
     let mut peer = connect(address(&good)).await;
     peer.ask("SET k v", "+OK\r\n").await;
@@ -342,8 +349,7 @@ async fn a_shard_whose_port_is_in_use_is_refused_and_hosted_once_the_port_is_fre
 async fn an_invalid_cluster_is_refused_and_keeps_its_current_configuration() {
     let world = World::new();
     let (before, other) = (named("c", 1), named("other", 2));
-    let node = world.start(NODE, vec![before.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![before.clone()]).await;
     let mut peer = connect(address(&before)).await;
     let mut gap = before.clone();
     gap.shards[0].slots[0].first = 7;
@@ -357,11 +363,7 @@ async fn an_invalid_cluster_is_refused_and_keeps_its_current_configuration() {
         (no_certificate, "there is no certificate in PEM form"),
     ] {
         let refused = apply(&node, vec![bad, other.clone()]).await;
-        assert_eq!(
-            (refused.len(), refused[0].stream, &*refused[0].cluster.name),
-            (1, None, "c")
-        );
-        assert!(refused[0].reason.contains(reason), "{}", refused[0].reason);
+        assert_refused(&refused, "c", None, reason);
         peer.ask("PING", "+PONG\r\n").await;
         assert_eq!(node.hosted.lock().await.replicas.len(), 2);
     }
@@ -395,8 +397,7 @@ async fn a_stream_is_hosted_only_once() {
 async fn a_replica_with_another_address_replaces_the_old_one() {
     let world = World::new();
     let before = named("c", 1);
-    let node = world.start(NODE, vec![before.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![before.clone()]).await;
     let mut peer = connect(address(&before)).await;
     peer.ask("SET k v", "+OK\r\n").await;
     let mut after = before.clone();
@@ -420,8 +421,7 @@ async fn a_new_layout_takes_effect_for_existing_connections() {
     let world = World::new();
     let mut layout = two_shards();
     layout.shards[0].replicas[0].address = free_address().into();
-    let node = world.start(NODE, vec![layout.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![layout.clone()]).await;
     let mut peer = connect(address(&layout)).await;
     // `a` is in slot 15495.
     peer.ask("GET a", "-MOVED 15495 127.0.0.1:7001\r\n").await;
@@ -447,19 +447,14 @@ async fn a_layout_that_moves_slots_between_shards_is_refused() {
     let world = World::new();
     let mut layout = two_shards();
     layout.shards[0].replicas[0].address = free_address().into();
-    let node = world.start(NODE, vec![layout.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![layout.clone()]).await;
     let mut peer = connect(address(&layout)).await;
     let mut all_here = layout.clone();
     all_here.shards[0].slots = vec![SlotRange { first: 0, last: 16_383 }];
     all_here.shards.pop();
     all_here.spec.memory_bytes = 1;
     let refused = apply(&node, vec![all_here]).await;
-    let [refused] = &refused[..] else {
-        panic!("{refused:?}");
-    };
-    assert_eq!((&*refused.cluster.name, refused.stream), ("c", None));
-    assert!(refused.reason.contains("slot 8192 was in"), "{}", refused.reason);
+    assert_refused(&refused, "c", None, "slot 8192 was in");
     peer.ask("GET a", "-MOVED 15495 127.0.0.1:7001\r\n").await;
     peer.ask("SET b v", "+OK\r\n").await;
     assert_eq!(apply(&node, vec![layout]).await, []);
@@ -472,8 +467,7 @@ async fn a_new_certificate_is_used_for_new_connections() {
     let (first, second) = (certificate(), certificate());
     let mut layout = named("c", 1);
     layout.tls = Some(first.0.clone());
-    let node = world.start(NODE, vec![layout.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![layout.clone()]).await;
     let mut peer = connect_tls(address(&layout), &first.1).await.unwrap();
     peer.ask("SET k v", "+OK\r\n").await;
     layout.tls = Some(second.0.clone());
@@ -599,8 +593,7 @@ async fn a_node_is_ready_although_a_replica_is_being_removed() {
 async fn applying_a_layout_again_or_cancelling_that_disturbs_nothing() {
     let world = World::new();
     let (a, b) = (named("a", 1), named("b", 2));
-    let node = world.start(NODE, vec![a.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![a.clone()]).await;
     for polls in 0..6 {
         let clusters = if polls % 2 == 0 {
             vec![b.clone()]
@@ -648,18 +641,7 @@ async fn a_replica_that_waits_for_a_slow_removal_is_refused_and_hosted_later() {
     log.close();
     for _ in 0..2 {
         let refused = apply(&node, clusters.clone()).await;
-        let [refused] = &refused[..] else {
-            panic!("{refused:?}");
-        };
-        assert_eq!(
-            (&*refused.cluster.name, refused.stream),
-            ("c", Some(after.shards[0].stream))
-        );
-        assert!(
-            refused.reason.contains("waits for the removal of"),
-            "{}",
-            refused.reason
-        );
+        assert_refused(&refused, "c", Some(after.shards[0].stream), "waits for the removal of");
         assert!(
             TcpStream::connect(address(&after)).await.is_err(),
             "its port is not bound yet"

@@ -68,12 +68,10 @@ async fn reads(cluster: &wire::Cluster) -> bool {
 async fn at_node(test: impl AsyncFnOnce(&World, &FaultyLog, &DataNode, &Control, &wire::Cluster)) {
     let (world, shop) = (World::new(), cluster("shop", 1));
     let log = FaultyLog::distant(world.log.clone(), LEASE.as_duration() / 3);
-    let (mut options, given) = (DataNodeOptions::new(NodeId::new(1), 1), log.clone());
+    let mut options = DataNodeOptions::new(NodeId::new(1), 1);
     options.lease = LEASE;
-    let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(given.clone()) as Arc<dyn Log>));
-    let (clock, control) = (Arc::clone(&world.clock) as Arc<dyn Clock>, world.control());
-    let node = DataNode::start(options, clock, factory, None, tenure_tenant::testing::compiler()).unwrap();
-    control.accept(desired(3, [shop.clone()])).await.unwrap();
+    let (node, control) = (world.node_with(options, log.clone()), world.control());
+    want(&control, 3, [shop.clone()]).await;
     let test = async {
         assert!(reads(&shop).await);
         test(&world, &log, &node, &control, &shop).await;
@@ -84,10 +82,6 @@ async fn at_node(test: impl AsyncFnOnce(&World, &FaultyLog, &DataNode, &Control,
     }
     log.heal();
     node.stop().await;
-}
-
-async fn connect(cluster: &wire::Cluster) -> Peer<TcpStream> {
-    Peer(TcpStream::connect(address(cluster)).await.unwrap())
 }
 
 /// Shows a lost network to the log, at a node without a control plane.
@@ -115,9 +109,7 @@ async fn a_node_that_was_away_serves_nobody_who_was_deleted_meanwhile() {
 async fn a_node_without_the_log_serves_subscribers_only_while_the_control_plane_renews_its_lease() {
     at_node(async |world, log, node, control, shop| {
         let renew = async || {
-            let message = Some(down::Message::UsersLease(world.clock.boot().as_nanos()));
-            let downs = stream::iter([Ok::<_, Infallible>(Down { message })]);
-            control.receive(node, downs, &mpsc::channel(1).0).await;
+            receive(control, node, down::Message::UsersLease(world.clock.boot().as_nanos())).await;
         };
         let subscribed = "*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n";
         log.cut();

@@ -65,10 +65,6 @@ fn plugged(mut cluster: wire::Cluster, modules: &[(&str, &[u8])]) -> wire::Clust
     cluster
 }
 
-async fn connect(cluster: &wire::Cluster) -> Peer<TcpStream> {
-    Peer(TcpStream::connect(address(cluster)).await.unwrap())
-}
-
 /// Waits until the applied state meets a condition.
 async fn applied(control: &Control, is: impl Fn(&Applied) -> bool) {
     control
@@ -92,7 +88,7 @@ async fn a_plugin_is_fetched_once_and_served_from_the_disk_after_a_restart() {
     let (node, control) = (plugged_node.world.node(1), plugged_node.control());
     control.source.send_replace(source([module.clone()]));
     while_applying(&control, &node, async {
-        control.accept(desired(1, [wanted.clone()])).await.unwrap();
+        want(&control, 1, [wanted.clone()]).await;
         applied(&control, |applied| applied.is_complete(1) && applied.refused.is_empty()).await;
         control.ready(&node).await;
         let mut peer = connect(&wanted).await;
@@ -126,7 +122,7 @@ async fn an_unavailable_plugin_delays_nothing_else_and_starts_when_it_becomes_av
     let wanted = plugged(cluster("c", 1), &[("1.0.0", &module)]);
     let (node, control) = (plugged_node.world.node(1), plugged_node.control());
     while_applying(&control, &node, async {
-        control.accept(desired(1, [wanted.clone()])).await.unwrap();
+        want(&control, 1, [wanted.clone()]).await;
         control.ready(&node).await;
         let mut peer = connect(&wanted).await;
         peer.ask("SET k v", "+OK\r\n").await;
@@ -151,10 +147,11 @@ async fn compiled_modules_count_as_memory_of_each_tenant_that_has_them() {
     let with = |name: &str, stream: u32, at: usize| plugged(cluster(name, stream), &[(modules[at].0, &modules[at].1)]);
     let mut wanted = vec![with("a", 1, 0), with("b", 2, 1), with("c", 3, 2), with("d", 4, 3)];
     // One tenant can have four fifths of this.
-    let node = plugged_node.world.node_with(DataNodeOptions {
+    let options = DataNodeOptions {
         clients_memory_bytes_max: COMPILED_BYTES * 11 / 2,
         ..DataNodeOptions::new(NodeId::new(1), 1)
-    });
+    };
+    let node = plugged_node.world.node_with(options, plugged_node.world.log.clone());
     let control = plugged_node.control();
     control
         .source
@@ -162,11 +159,11 @@ async fn compiled_modules_count_as_memory_of_each_tenant_that_has_them() {
     let is_running =
         |generation| move |applied: &Applied| applied.is_complete(generation) && applied.refused.is_empty();
     while_applying(&control, &node, async {
-        control.accept(desired(1, wanted.clone())).await.unwrap();
+        want(&control, 1, wanted.clone()).await;
         applied(&control, is_running(1)).await;
 
         wanted.push(with("e", 5, 4));
-        control.accept(desired(2, wanted.clone())).await.unwrap();
+        want(&control, 2, wanted.clone()).await;
         let is_decided = |applied: &Applied| applied.is_complete(2) && !reasons(applied).contains("not on this node");
         applied(&control, is_decided).await;
         assert!(reasons(&control.applied.borrow()).contains("less memory left"));
@@ -177,14 +174,14 @@ async fn compiled_modules_count_as_memory_of_each_tenant_that_has_them() {
             tenant: wanted[0].tenant + 1,
             ..with("f", 6, 4)
         });
-        control.accept(desired(3, wanted.clone())).await.unwrap();
+        want(&control, 3, wanted.clone()).await;
         let is_settled = |applied: &Applied| applied.is_complete(3) && applied.refused.len() == 1;
         applied(&control, is_settled).await;
         connect(&wanted[5]).await.ask("T.PUT k v", "+OK\r\n").await;
 
         let compiled = plugged_node.compiler.compiled.load(Ordering::SeqCst);
         wanted[..3].iter_mut().for_each(|cluster| cluster.plugins.clear());
-        control.accept(desired(4, wanted.clone())).await.unwrap();
+        want(&control, 4, wanted.clone()).await;
         applied(&control, is_running(4)).await;
         connect(&wanted[4]).await.ask("T.PUT k v", "+OK\r\n").await;
         assert_eq!(plugged_node.compiler.compiled.load(Ordering::SeqCst), compiled);
@@ -202,17 +199,14 @@ async fn a_module_that_takes_long_to_compile_delays_nothing_else() {
     control.source.send_replace(source([module.clone()]));
     while_applying(&control, &node, async {
         let busy = plugged_node.compiler.busy.lock().await;
-        control.accept(desired(1, [first.clone()])).await.unwrap();
+        want(&control, 1, [first.clone()]).await;
         applied(&control, |applied| applied.is_compiling && applied.refused.is_empty()).await;
         node.ready().await;
         let mut peer = connect(&first).await;
         peer.ask("SET k v", "+OK\r\n").await;
         peer.ask("T.READ k", NOT_READY).await;
         let second = cluster("d", 2);
-        control
-            .accept(desired(2, [first.clone(), second.clone()]))
-            .await
-            .unwrap();
+        want(&control, 2, [first.clone(), second.clone()]).await;
         applied(&control, |applied| applied.generation == 2).await;
         node.ready().await;
         set(&second).await;
@@ -233,25 +227,19 @@ async fn the_previous_version_runs_until_the_next_one_is_available_and_is_then_r
     let (node, control) = (plugged_node.world.node(1), plugged_node.control());
     control.source.send_replace(source([old.clone()]));
     while_applying(&control, &node, async {
-        control
-            .accept(desired(1, [plugged(bare.clone(), &[("1.0.0", &old)])]))
-            .await
-            .unwrap();
+        want(&control, 1, [plugged(bare.clone(), &[("1.0.0", &old)])]).await;
         applied(&control, |applied| applied.is_complete(1) && applied.refused.is_empty()).await;
         control.ready(&node).await;
         let mut peer = connect(&bare).await;
         peer.ask("T.NOOP", "+1.0.0\r\n").await;
-        control
-            .accept(desired(2, [plugged(bare.clone(), &[("2.0.0", &new)])]))
-            .await
-            .unwrap();
+        want(&control, 2, [plugged(bare.clone(), &[("2.0.0", &new)])]).await;
         applied(&control, |applied| applied.is_complete(2)).await;
         peer.ask("T.NOOP", "+1.0.0\r\n").await;
         control.source.send_replace(source([new.clone()]));
         applied(&control, |applied| applied.refused.is_empty() && !applied.is_compiling).await;
         peer.ask("T.NOOP", "+2.0.0\r\n").await;
         assert_eq!(plugged_node.files().len(), 1);
-        control.accept(desired(3, [bare.clone()])).await.unwrap();
+        want(&control, 3, [bare.clone()]).await;
         applied(&control, |applied| applied.generation == 3).await;
         peer.ask(
             "T.NOOP",
@@ -280,7 +268,7 @@ async fn a_damaged_file_is_not_used_and_fetched_again() {
     let node = plugged_node.world.node(1);
     control.source.send_replace(source([module.clone()]));
     while_applying(&control, &node, async {
-        control.accept(desired(1, [wanted.clone()])).await.unwrap();
+        want(&control, 1, [wanted.clone()]).await;
         applied(&control, |applied| applied.is_complete(1) && applied.refused.is_empty()).await;
         control.ready(&node).await;
         connect(&wanted).await.ask("T.NOOP", "+1.0.0\r\n").await;
@@ -304,28 +292,19 @@ async fn an_invalid_or_mismatched_module_is_refused_with_a_reason_and_compiled_o
     let (node, control) = (plugged_node.world.node(1), plugged_node.control());
     control.source.send_replace(source([unfit.clone(), other.clone()]));
     while_applying(&control, &node, async {
-        control
-            .accept(desired(1, [plugged(bare.clone(), &[("1.0.0", &unfit)])]))
-            .await
-            .unwrap();
+        want(&control, 1, [plugged(bare.clone(), &[("1.0.0", &unfit)])]).await;
         applied(&control, |applied| {
             reasons(applied).contains("its module cannot be used: the manifest")
         })
         .await;
         control.ready(&node).await;
         connect(&bare).await.ask("T.NOOP", NOT_READY).await;
-        control
-            .accept(desired(2, [plugged(bare.clone(), &[("1.0.0", &other)])]))
-            .await
-            .unwrap();
+        want(&control, 2, [plugged(bare.clone(), &[("1.0.0", &other)])]).await;
         applied(&control, |applied| {
             reasons(applied).contains("its module belongs to other 1.0.0")
         })
         .await;
-        control
-            .accept(desired(3, [plugged(bare.clone(), &[("1.0.0", &other)])]))
-            .await
-            .unwrap();
+        want(&control, 3, [plugged(bare.clone(), &[("1.0.0", &other)])]).await;
         applied(&control, |applied| applied.generation == 3).await;
     })
     .await;
@@ -340,7 +319,7 @@ async fn an_invalid_plugin_is_refused_and_its_cluster_is_hosted() {
     wanted.plugins[0].sha256 = vec![1; 31].into();
     let (node, control) = (plugged_node.world.node(1), plugged_node.control());
     while_applying(&control, &node, async {
-        control.accept(desired(1, [wanted.clone()])).await.unwrap();
+        want(&control, 1, [wanted.clone()]).await;
         control.ready(&node).await;
         set(&wanted).await;
         let said = reasons(&control.applied.borrow());

@@ -68,10 +68,7 @@ async fn a_client_reaches_the_primary_through_a_node_without_a_replica() {
     let world = World::new();
     let cluster = named("c", 1);
     let (address, gateway) = stable(&[&cluster]);
-    let (node, empty) = (
-        world.start(NODE, Vec::new()).await,
-        world.start(EMPTY, Vec::new()).await,
-    );
+    let [node, empty] = world.start_all([NODE, EMPTY], &[]).await;
     apply_all(&node, vec![cluster.clone()], &without_routes(&gateway)).await;
     apply_all(&empty, Vec::new(), &gateway).await;
     let mut peer = connect(address).await;
@@ -129,10 +126,7 @@ async fn a_refusal_reaches_a_client_of_the_url_that_is_still_sending() {
     for is_forwarded in [false, true] {
         let (world, cluster) = (World::new(), named("c", 1));
         let (address, gateway) = stable(&[&cluster]);
-        let (node, empty) = (
-            world.start(NODE, Vec::new()).await,
-            world.start(EMPTY, Vec::new()).await,
-        );
+        let [node, empty] = world.start_all([NODE, EMPTY], &[]).await;
         let mut layouts = [&gateway, &without_routes(&gateway)];
         layouts.rotate_left(is_forwarded.into());
         apply_all(&node, vec![cluster.clone()], layouts[0]).await;

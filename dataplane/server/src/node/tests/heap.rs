@@ -21,7 +21,7 @@ async fn start(world: &World, clusters: Vec<ClusterLayout>, tenants_memory_bytes
         tenants_memory_bytes_max,
         ..DataNodeOptions::new(NODE, 1)
     };
-    world.start_from(options, world.log.clone(), compiler(), clusters).await
+    world.start_with_options(options, clusters).await
 }
 
 /// Fills a shard of 8 MiB with one size of values after the other, and keeps one value in each slab of the allocator.

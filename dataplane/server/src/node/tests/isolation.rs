@@ -16,9 +16,7 @@ fn neighbours() -> [ClusterLayout; 2] {
 async fn start(world: &World, clusters: &[ClusterLayout; 2], limits: impl Fn(&mut DataNodeOptions)) -> DataNode {
     let mut options = DataNodeOptions::new(NODE, 1);
     limits(&mut options);
-    let node = world
-        .start_from(options, world.log.clone(), compiler(), clusters.to_vec())
-        .await;
+    let node = world.start_with_options(options, clusters.to_vec()).await;
     ready(&node).await;
     node
 }
@@ -27,10 +25,8 @@ async fn start(world: &World, clusters: &[ClusterLayout; 2], limits: impl Fn(&mu
 async fn a_tenant_can_write_while_another_one_runs_a_transaction() {
     let (world, clusters) = (World::new(), neighbours());
     let node = start(&world, &clusters, |_| {}).await;
-    let (mut red, mut blue) = (
-        connect(address(&clusters[0])).await,
-        connect(address(&clusters[1])).await,
-    );
+    let mut red = connect(address(&clusters[0])).await;
+    let mut blue = connect(address(&clusters[1])).await;
     for _ in 0..20 {
         red.request(&format!("RPUSH l{}", " x".repeat(1000))).await;
         red.skip_until("\r\n").await;
@@ -53,10 +49,8 @@ async fn a_tenant_can_write_while_another_one_runs_a_transaction() {
 async fn a_tenant_can_write_while_another_one_runs_an_endless_script() {
     let (world, clusters) = (World::new(), neighbours());
     let node = start(&world, &clusters, |_| {}).await;
-    let (mut red, mut blue) = (
-        connect(address(&clusters[0])).await,
-        connect(address(&clusters[1])).await,
-    );
+    let mut red = connect(address(&clusters[0])).await;
+    let mut blue = connect(address(&clusters[1])).await;
     let endless = eval("redis.call('incr', 'n') while true do end");
     red.send([request("PING"), endless].concat()).await;
     red.expect("+PONG\r\n").await;
@@ -138,10 +132,8 @@ async fn blocked_clients_of_one_tenant_take_no_connections_or_elements_from_anot
         drop(red.0.write_all(&request("BLPOP jobs 0")).await);
         blocked.push(red);
     }
-    let (mut worker, mut producer) = (
-        connect(address(&clusters[1])).await,
-        connect(address(&clusters[1])).await,
-    );
+    let mut worker = connect(address(&clusters[1])).await;
+    let mut producer = connect(address(&clusters[1])).await;
     worker.request("BLPOP jobs 0").await;
     producer.ask("LPUSH jobs x", ":1\r\n").await;
     worker.expect("*2\r\n$4\r\njobs\r\n$1\r\nx\r\n").await;
@@ -159,10 +151,8 @@ async fn slow_subscribers_of_one_tenant_take_no_memory_or_messages_from_another(
         slow.push(red);
     }
     let mut red = connect(address(&clusters[0])).await;
-    let (mut subscriber, mut blue) = (
-        connect(address(&clusters[1])).await,
-        connect(address(&clusters[1])).await,
-    );
+    let mut subscriber = connect(address(&clusters[1])).await;
+    let mut blue = connect(address(&clusters[1])).await;
     subscriber.subscribe("subscribe", "news").await;
     let (reds, blues) = ("r".repeat(200 << 10), "b".repeat(200 << 10));
     loop {
@@ -222,10 +212,8 @@ async fn a_tenant_can_write_while_the_eviction_policy_of_another_one_hangs() {
     clusters[0].spec.memory_bytes = 64 << 10;
     let (judges, release) = policy.hold();
     let node = start(&world, &clusters, |_| {}).await;
-    let (mut red, mut blue) = (
-        connect(address(&clusters[0])).await,
-        connect(address(&clusters[1])).await,
-    );
+    let mut red = connect(address(&clusters[0])).await;
+    let mut blue = connect(address(&clusters[1])).await;
     for number in 1..WRITES {
         red.request(&format!("SET {number} {}", "x".repeat(300))).await;
     }

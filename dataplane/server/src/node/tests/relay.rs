@@ -106,8 +106,7 @@ async fn shard_channels_and_keyspace_events_stay_within_their_shard() {
 async fn the_first_subscriber_is_confirmed_after_its_links_were_tried() {
     let (world, layout) = (World::new(), shared());
     let other = tokio::net::TcpListener::bind(addresses(&layout)[1]).await.unwrap();
-    let node = world.start(NODE, vec![layout.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![layout.clone()]).await;
     let (mut subscriber, mut bystander) = (connect(address(&layout)).await, connect(address(&layout)).await);
     let requested_at = std::time::Instant::now();
     subscriber.request("SUBSCRIBE news").await;
@@ -133,9 +132,7 @@ async fn a_link_reads_no_message_beyond_its_tenants_share_of_the_memory() {
         clients_memory_bytes_max: 16 << 20,
         ..DataNodeOptions::new(NODE, 1)
     };
-    let node = world
-        .start_from(options, world.log.clone(), compiler(), vec![layout.clone()])
-        .await;
+    let node = world.start_with_options(options, vec![layout.clone()]).await;
     ready(&node).await;
     let mut subscriber = connect(address(&layout)).await;
     subscriber.request("SUBSCRIBE news").await;
@@ -151,8 +148,7 @@ async fn a_link_reads_no_message_beyond_its_tenants_share_of_the_memory() {
 #[tokio::test]
 async fn links_follow_restarts_and_moves_of_replicas() {
     let (world, mut layout) = (World::new(), shared());
-    let node = world.start(NODE, vec![layout.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![layout.clone()]).await;
     let mut subscriber = connect(address(&layout)).await;
     // The other node is down, which delays nobody for long.
     subscriber.subscribe("subscribe", "news").await;
@@ -161,8 +157,7 @@ async fn links_follow_restarts_and_moves_of_replicas() {
             layout.shards[0].replicas[1].address = free_address().into();
             apply(&node, vec![layout.clone()]).await;
         }
-        let other = world.start(OTHER, vec![layout.clone()]).await;
-        ready(&other).await;
+        let other = world.start_ready(OTHER, vec![layout.clone()]).await;
         let mut publisher = connect(addresses(&layout)[1]).await;
         until_linked(&mut publisher, 1).await;
         publisher.ask("PUBLISH news x", ":0\r\n").await;
@@ -176,8 +171,7 @@ async fn links_follow_restarts_and_moves_of_replicas() {
 async fn a_link_needs_the_secret_of_its_shard_and_gets_nothing_but_messages() {
     let (world, mut layout) = (World::new(), named("private", 1));
     layout.users = crate::Users::of_default(Some([7; 32]));
-    let node = world.start(NODE, vec![layout.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![layout.clone()]).await;
     let stream = layout.shards[0].stream;
     let with = |secret: [u8; 32]| encode(&[&b"PUBSUB"[..], b"RELAY", &secret, b"x"]);
     let other_seed = ClusterLayout {
@@ -207,8 +201,7 @@ async fn a_link_is_not_opened_to_a_server_with_another_certificate() {
     layout.tls = Some(shown);
     let impostor = tokio::net::TcpListener::bind(addresses(&layout)[1]).await.unwrap();
     let acceptor = tokio_rustls::TlsAcceptor::from(tenure_tenant::testing::server_config(&certificate().0));
-    let node = world.start(NODE, vec![layout.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![layout.clone()]).await;
     let mut subscriber = connect_tls(address(&layout), &trusted).await.unwrap();
     subscriber.request("SUBSCRIBE news").await;
     assert!(acceptor.accept(impostor.accept().await.unwrap().0).await.is_err());
@@ -225,10 +218,8 @@ async fn a_replica_acknowledges_only_what_it_has_applied() {
         world.start_with(log.clone(), OTHER, clusters()).await,
     ];
     join_all(nodes.iter().map(ready)).await;
-    let (mut primary, mut replica) = (
-        connect(addresses(&layout)[0]).await,
-        connect(addresses(&layout)[1]).await,
-    );
+    let mut primary = connect(addresses(&layout)[0]).await;
+    let mut replica = connect(addresses(&layout)[1]).await;
     replica.ask("READONLY", "+OK\r\n").await;
     primary.ask("SET k v", "+OK\r\n").await;
     until_linked(&mut replica, 0).await;

@@ -55,8 +55,7 @@ async fn a_command_for_one_shard_wakes_all_replicas_and_the_primaries_stay_where
 #[tokio::test]
 async fn a_node_that_starts_loads_nothing_for_a_cluster_that_sleeps() {
     let (world, cluster) = (World::new(), sleepy(named("c", 1)));
-    let node = world.start(NODE, vec![cluster.clone()]).await;
-    ready(&node).await;
+    let node = world.start_ready(NODE, vec![cluster.clone()]).await;
     connect(address(&cluster)).await.ask("SET k v", "+OK\r\n").await;
     until_asleep(std::slice::from_ref(&node)).await;
     node.stop().await;

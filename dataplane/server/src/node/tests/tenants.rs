@@ -43,7 +43,7 @@ async fn a_replica_wakes_only_when_another_tenant_has_left_its_room() {
         memory_bytes: clusters[0].spec.reserved_bytes(),
         ..DataNodeOptions::new(NODE, 1)
     };
-    let node = (world.start_from(options, world.log.clone(), compiler(), clusters[..1].to_vec())).await;
+    let node = world.start_with_options(options, clusters[..1].to_vec()).await;
     let mut user = connect(address(&clusters[0])).await;
     user.subscribe("subscribe", "stay").await;
     reported(&node, |all| all[0].standing == Standing::Primary).await;
