@@ -15,8 +15,7 @@ fn ok(lsn: u64) -> Result<AppendVerdict, Unsettled> {
 
 /// Appended records are read back in order, with a valid chain.
 pub async fn records_are_read_back_in_order(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     writer.write_through(world, 3).await;
     writer.write("four");
     writer.write("five");
@@ -37,8 +36,7 @@ pub async fn records_are_read_back_in_order(world: &impl World) {
 
 /// An append that doesn't follow the tail is refused and changes nothing.
 pub async fn gap_is_refused(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     writer.write_through(world, 1).await;
     writer.write("missing");
     let early = writer.write("early");
@@ -52,8 +50,7 @@ pub async fn gap_is_refused(world: &impl World) {
 
 /// A resend gets the same answer, even if it groups the records differently. No record is applied twice.
 pub async fn resend_is_recognised(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     writer.write_through(world, 3).await;
     writer.write("four");
     for (first, last) in [(1, 1), (1, 3), (2, 4), (1, 4)] {
@@ -69,8 +66,7 @@ pub async fn resend_is_recognised(world: &impl World) {
 
 /// An owner that got no verdict sends the same bytes again, and the stream contains them once.
 pub async fn resend_after_a_lost_answer_is_applied_once(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     let append = writer.write("once");
     if !world.lose_next_answer().await {
         return skipped("resend_after_a_lost_answer_is_applied_once", "lose an answer");
@@ -86,8 +82,7 @@ pub async fn resend_after_a_lost_answer_is_applied_once(world: &impl World) {
 
 /// An append that had no effect can be sent again. Later appends are refused as a gap until then.
 pub async fn discarded_append_can_be_resent(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (_, mut writer) = owned_stream(world).await;
     let (first, second) = (writer.write("first"), writer.write("second"));
     if !world.discard_next_call().await {
         return skipped("discarded_append_can_be_resent", "discard a call");
@@ -99,8 +94,7 @@ pub async fn discarded_append_can_be_resent(world: &impl World) {
 
 /// Many appends may be in flight. They are processed in the order of submission, in whatever order their futures are polled.
 pub async fn appends_are_processed_in_submission_order(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     let log = world.log();
     let mut in_flight: Vec<_> = (0..8).map(|_| log.append(writer.write("x"))).collect();
     in_flight.reverse();
@@ -123,8 +117,7 @@ pub async fn appends_are_processed_in_submission_order(world: &impl World) {
 
 /// Dropping a future only gives up the answer. The next append finds the record in the stream.
 pub async fn dropping_a_future_does_not_cancel_the_call(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     writer.submit_without_waiting("first");
     let second = writer.write("second");
     match writer.append(world, &second).await {
@@ -137,8 +130,7 @@ pub async fn dropping_a_future_does_not_cancel_the_call(world: &impl World) {
 
 /// The owner's node is not the owner in another incarnation, even if it knows the epoch.
 pub async fn another_incarnation_cannot_append(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (_, mut writer) = owned_stream(world).await;
     writer.write_through(world, 1).await;
     let mut impostor = writer.reloaded(99);
     let append = impostor.write("another life");
@@ -153,8 +145,7 @@ pub async fn another_incarnation_cannot_append(world: &impl World) {
 
 /// An append for an epoch that has not begun is answered with `Ahead`: the node may lag behind the sender.
 pub async fn append_of_a_future_epoch_is_ahead(world: &impl World) {
-    let stream = new_stream(world).await;
-    let writer = Writer::fencing(world, stream, 1).await;
+    let (_, writer) = owned_stream(world).await;
     let mut early = writer.in_epoch(Epoch::new(2));
     let append = early.write("early");
     let current = Epoch::new(1);
@@ -164,8 +155,7 @@ pub async fn append_of_a_future_epoch_is_ahead(world: &impl World) {
 
 /// A resend of old records can no longer be compared, so it is never answered with `Ok`.
 pub async fn resend_from_before_the_window_is_old(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (_, mut writer) = owned_stream(world).await;
     let count = RECENT_RECORDS_MAX as u64 + 1;
     (0..=count).for_each(|_| drop(writer.write("x")));
     for first in (1..=count + 1).step_by(APPEND_RECORDS_MAX) {
@@ -181,8 +171,7 @@ pub async fn resend_from_before_the_window_is_old(world: &impl World) {
 
 /// An append that is invalid for any stream is refused with the reason, and none of it is applied.
 pub async fn malformed_append_is_refused(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (_, mut writer) = owned_stream(world).await;
     let good = writer.write("x");
     let empty = Append {
         records: Vec::new(),
@@ -216,8 +205,7 @@ pub async fn malformed_append_is_refused(world: &impl World) {
 
 /// A record that doesn't fit the history of the stream is refused and changes nothing.
 pub async fn a_record_of_another_history_diverges(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (_, mut writer) = owned_stream(world).await;
     writer.write_through(world, 2).await;
     let mut damaged = writer.write("damaged");
     let record = damaged.records.remove(0);

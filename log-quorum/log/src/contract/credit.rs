@@ -7,8 +7,7 @@ use crate::{AppendVerdict, Credit};
 /// The credit limit never decreases under one leader, so late and lost answers do no harm. A new leader may return a
 /// lower limit, because it doesn't know what others granted. Owners use the highest one that they have received.
 pub async fn credit_is_never_revoked(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (_, mut writer) = owned_stream(world).await;
     let mut held = Credit::NONE;
     for round in 0..5 {
         let append = writer.write("x");
@@ -27,8 +26,7 @@ pub async fn credit_is_never_revoked(world: &impl World) {
 
 /// An owner without credit is informed of that, but its appends are still accepted.
 pub async fn append_is_never_refused_for_credit(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (_, mut writer) = owned_stream(world).await;
     if !world.stop_granting_credit().await {
         return skipped("append_is_never_refused_for_credit", "stop granting credit");
     }

@@ -94,8 +94,7 @@ pub async fn fence_with_an_unknown_outcome_can_be_repeated(world: &impl World) {
 
 /// After a fence no request of an older owner is accepted, and each older owner learns the end of *its own* epoch.
 pub async fn fenced_owner_is_refused_with_its_own_bound(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut first = Writer::fencing(world, stream, 1).await;
+    let (stream, mut first) = owned_stream(world).await;
     first.write_through(world, 2).await;
     let late = first.write("late");
     let mut second = Writer::fencing(world, stream, 2).await;
@@ -131,8 +130,7 @@ pub async fn fenced_owner_is_refused_with_its_own_bound(world: &impl World) {
 
 /// Refused records are never read: their position goes to a record of the new owner.
 pub async fn records_of_a_fenced_append_are_never_read(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut first = Writer::fencing(world, stream, 1).await;
+    let (stream, mut first) = owned_stream(world).await;
     first.write_through(world, 2).await;
     let late = first.write("late");
     let mut second = Writer::fencing(world, stream, 2).await;

@@ -61,8 +61,7 @@ pub async fn renew_answers_each_incarnation_separately(world: &impl World) {
 
 /// The time reported to a new owner never ends before the lease of the old owner. This is the most important rule.
 pub async fn clear_in_covers_the_old_lease(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut first = Writer::fencing(world, stream, 1).await;
+    let (stream, mut first) = owned_stream(world).await;
     let pause = first.granted.lease.as_duration() / 4;
     for appends in [false, true] {
         // Waits until all earlier leases have ended.
@@ -94,8 +93,7 @@ pub async fn clear_in_covers_the_old_lease(world: &impl World) {
 
 /// The time for which the old owner was silent counts. Requests of the new owner don't.
 pub async fn silence_before_the_fence_shortens_the_wait(world: &impl World) {
-    let stream = new_stream(world).await;
-    let first = Writer::fencing(world, stream, 1).await;
+    let (stream, first) = owned_stream(world).await;
     first.renew(world).await.unwrap();
     world.advance(world.lease_max().wait_out()).await;
     let second = Writer::fencing(world, stream, 2).await;
@@ -135,8 +133,7 @@ pub async fn new_owner_waits_in_full_after_a_leader_change(world: &impl World) {
 
 /// A request that arrives before its own fence counts as an old one for that fence, with the maximum lease.
 pub async fn an_early_renewal_counts_with_the_maximum_lease(world: &impl World) {
-    let stream = new_stream(world).await;
-    let first = Writer::fencing(world, stream, 1).await;
+    let (stream, first) = owned_stream(world).await;
     world.advance(world.lease_max().wait_out()).await;
     let early = first.in_epoch(Epoch::new(2));
     let sent = world.now();
@@ -149,8 +146,7 @@ pub async fn an_early_renewal_counts_with_the_maximum_lease(world: &impl World) 
 
 /// Replicas nominate themselves based on the age of the owner's last request, so it must never be overstated.
 pub async fn age_of_the_owners_last_request_is_reported(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     let silence = Duration::from_millis(300);
     for appends in [false, true] {
         let sent = world.now();
@@ -207,8 +203,7 @@ pub async fn age_counts_from_the_fence_and_for_the_owner_only(world: &impl World
 
 /// After a release the replicas nominate themselves at different times, which they count from the release.
 pub async fn age_counts_from_the_release(world: &impl World) {
-    let stream = new_stream(world).await;
-    let first = Writer::fencing(world, stream, 1).await;
+    let (stream, first) = owned_stream(world).await;
     world.advance(Duration::from_millis(300)).await;
     let released_at = world.now();
     settled(world, || world.log().release(first.releasing())).await.unwrap();

@@ -31,8 +31,7 @@ pub async fn create_is_idempotent(world: &impl World) {
 
 /// Delete removes all data of the stream, and its id can't be used again.
 pub async fn deleted_stream_does_not_exist(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     writer.write_through(world, 1).await;
     let mut waiting = world.log().tail(stream, at(2));
     for _ in 0..2 {

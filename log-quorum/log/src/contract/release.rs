@@ -8,8 +8,7 @@ use crate::{AppendVerdict, Fence, Fenced, NotHeld, Released, WaitOut};
 
 /// After a release the next owner doesn't have to wait.
 pub async fn fence_after_a_release_needs_no_wait(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut first = Writer::fencing(world, stream, 1).await;
+    let (stream, mut first) = owned_stream(world).await;
     assert_eq!(first.granted.wait_out, WaitOut::Nothing, "first epoch of the stream");
     first.write_through(world, 2).await;
     for _ in 0..2 {
@@ -28,8 +27,7 @@ pub async fn fence_after_a_release_needs_no_wait(world: &impl World) {
 
 /// An owner that released its epoch can't use it any more, even if there is no other owner yet.
 pub async fn released_epoch_is_refused(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut first = Writer::fencing(world, stream, 1).await;
+    let (stream, mut first) = owned_stream(world).await;
     first.write_through(world, 2).await;
     settled(world, || world.log().release(first.releasing())).await.unwrap();
     let late = first.write("late");

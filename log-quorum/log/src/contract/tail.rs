@@ -9,8 +9,7 @@ use crate::{TAIL_BATCH_PAYLOAD_BYTES_MAX, TAIL_BATCH_RECORDS_MAX, TailError};
 
 /// A reader gets new records as they arrive, and waits while there are none.
 pub async fn tail_follows_new_records_and_waits_when_caught_up(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     let mut reader = Reader::at(world, stream, 1);
     for round in 1..=3 {
         assert!(reader.waits(), "caught up in round {round}");
@@ -25,8 +24,7 @@ pub async fn tail_follows_new_records_and_waits_when_caught_up(world: &impl Worl
 
 /// A sleeping reader is woken by a new record. Otherwise this test would hang.
 pub async fn sleeping_reader_is_woken(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     let mut reader = Reader::at(world, stream, 1);
     let (batch, ()) = join(reader.batch(), writer.write_through(world, 1)).await;
     assert_eq!(batch.records, writer.sealed);
@@ -34,8 +32,7 @@ pub async fn sleeping_reader_is_woken(world: &impl World) {
 
 /// A reader can start at any position, including one after the tail. Every batch is limited in size.
 pub async fn tail_resumes_from_any_position(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     let count = TAIL_BATCH_RECORDS_MAX + 10;
     let mut ahead = Reader::at(world, stream, count as u64);
     assert!(ahead.waits(), "there are no records yet");
@@ -53,8 +50,7 @@ pub async fn tail_resumes_from_any_position(world: &impl World) {
 
 /// Batches are also limited in bytes, except for a single record that is larger.
 pub async fn batches_are_bounded_in_bytes(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     let half = "x".repeat(TAIL_BATCH_PAYLOAD_BYTES_MAX / 2);
     let huge = "x".repeat(TAIL_BATCH_PAYLOAD_BYTES_MAX + 1);
     for payload in [&half, &half, &half, &huge] {
@@ -67,8 +63,7 @@ pub async fn batches_are_bounded_in_bytes(world: &impl World) {
 
 /// An interrupted reader resumes after its last record, and gets every record exactly once.
 pub async fn interrupted_tail_can_be_resumed(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     writer.write_through(world, 2).await;
     // Waits for the first batch: a reader that has not connected to a node yet wouldn't be interrupted.
     let mut tailing = world.log().tail(stream, at(1));

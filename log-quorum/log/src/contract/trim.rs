@@ -9,8 +9,7 @@ use crate::{Chain, Create, StreamPoint, TailError, Trim, TrimRefused, Trimmed};
 
 /// Only records that the second newest snapshot covers are dropped, and only if the snapshots have the same history.
 pub async fn trim_drops_only_what_snapshots_cover(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     writer.write_through(world, 10).await;
     let good = writer.trimming(4, 5, 9);
     let past = StreamPoint {
@@ -110,8 +109,7 @@ pub async fn with_a_restore_window_only_archived_records_are_dropped(world: &imp
 
 /// A reader whose next record was trimmed gets an error. It never skips to a later record.
 pub async fn tail_of_dropped_records_is_refused(world: &impl World) {
-    let stream = new_stream(world).await;
-    let mut writer = Writer::fencing(world, stream, 1).await;
+    let (stream, mut writer) = owned_stream(world).await;
     writer.write_through(world, 10).await;
     settled(world, || world.log().trim(writer.trimming(4, 5, 9)))
         .await

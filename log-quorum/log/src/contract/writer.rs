@@ -37,6 +37,12 @@ pub(super) async fn new_stream(world: &impl World) -> StreamId {
     stream
 }
 
+/// Creates a stream, and fences it for owner 1.
+pub(super) async fn owned_stream(world: &impl World) -> (StreamId, Writer) {
+    let stream = new_stream(world).await;
+    (stream, Writer::fencing(world, stream, 1).await)
+}
+
 pub(super) fn create_of(stream: StreamId) -> Create {
     Create::new(stream, TenantId::new(1))
 }

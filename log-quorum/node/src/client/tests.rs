@@ -48,11 +48,7 @@ struct ClientWorld {
 
 impl ClientWorld {
     async fn new() -> Self {
-        Self::with(ClientOptions {
-            call_deadline: CALL_DEADLINE,
-            ..ClientOptions::default()
-        })
-        .await
+        Self::with(with_deadline(CALL_DEADLINE)).await
     }
 
     async fn with(options: ClientOptions) -> Self {
@@ -96,6 +92,13 @@ impl ClientWorld {
         self.create(stream).await.unwrap();
         let fence = Fence::by_control_plane(stream, Epoch::NONE, owner(), LeaseLength::from_millis(1000).unwrap());
         (stream, self.log.fence(fence).await.unwrap())
+    }
+}
+
+fn with_deadline(call_deadline: Duration) -> ClientOptions {
+    ClientOptions {
+        call_deadline,
+        ..ClientOptions::default()
     }
 }
 
@@ -274,10 +277,7 @@ async fn without_a_leader_calls_end_in_time_with_the_last_reason() {
 async fn calls_wait_while_no_node_is_reachable_and_end_in_time() {
     let nowhere = Nowhere::new(3);
     let after = Duration::from_millis(200);
-    let options = ClientOptions {
-        call_deadline: after,
-        ..ClientOptions::default()
-    };
+    let options = with_deadline(after);
     let runtime = tokio::runtime::Handle::current();
     let log = QuorumLog::new(fake::transport(), nowhere.addresses(), options, &runtime).unwrap();
     let stream = StreamId::new(GroupId::new(0), 1);
@@ -340,11 +340,7 @@ async fn when_a_connection_breaks_appends_in_flight_are_unknown_and_other_calls_
 
 #[tokio::test]
 async fn a_node_that_answers_nothing_is_abandoned() {
-    let world = ClientWorld::with(ClientOptions {
-        call_deadline: Duration::from_millis(300),
-        ..ClientOptions::default()
-    })
-    .await;
+    let world = ClientWorld::with(with_deadline(Duration::from_millis(300))).await;
     let (stream, _) = world.owned_stream().await;
     world.cluster.behavior(Behavior::Swallows);
     let append = world.log.append(appends(stream, 1).remove(0)).await;
@@ -357,10 +353,7 @@ async fn a_node_that_answers_nothing_is_abandoned() {
 
 /// Options with a timeout that only a failing test reaches.
 fn patient() -> ClientOptions {
-    ClientOptions {
-        call_deadline: Duration::from_secs(20),
-        ..ClientOptions::default()
-    }
+    with_deadline(Duration::from_secs(20))
 }
 
 #[tokio::test]
@@ -399,11 +392,7 @@ async fn a_working_leader_is_not_abandoned_for_one_that_is_only_reported() {
 
 #[tokio::test]
 async fn a_node_with_an_overdue_answer_is_abandoned_even_if_it_answers_other_calls() {
-    let world = ClientWorld::with(ClientOptions {
-        call_deadline: Duration::from_millis(300),
-        ..ClientOptions::default()
-    })
-    .await;
+    let world = ClientWorld::with(with_deadline(Duration::from_millis(300))).await;
     let (stream, _) = world.owned_stream().await;
     let opened = world.cluster.opened();
     world.cluster.behavior(Behavior::SwallowsAppends);
@@ -444,11 +433,7 @@ async fn after_a_timeout_another_node_is_asked_and_then_preferred() {
 
 #[tokio::test]
 async fn an_unjudged_query_ends_at_its_deadline_with_the_reason() {
-    let world = ClientWorld::with(ClientOptions {
-        call_deadline: Duration::from_millis(200),
-        ..ClientOptions::default()
-    })
-    .await;
+    let world = ClientWorld::with(with_deadline(Duration::from_millis(200))).await;
     world.cluster.answer_unknown(&[Unknown::Busy; 100]);
     assert_eq!(world.describe().await, Err(Unknown::Busy));
     assert!(world.cluster.take_queried().len() > 1);
@@ -478,10 +463,7 @@ async fn a_renewal_that_waited_for_its_connection_does_not_claim_a_lease() {
 
 #[tokio::test]
 async fn a_handshake_that_takes_longer_than_every_timeout_is_finished_for_a_later_call() {
-    let options = ClientOptions {
-        call_deadline: CALL_DEADLINE / 4,
-        ..ClientOptions::default()
-    };
+    let options = with_deadline(CALL_DEADLINE / 4);
     let world = ClientWorld::over(fake::slow_transport(Duration::from_millis(1200)), options).await;
     let is_interrupted = async || {
         let read = world.log.tail(world.fresh_stream_id(), Lsn::FIRST).next().await;
@@ -521,10 +503,7 @@ async fn a_hanging_node_is_asked_for_the_status_only_once() {
     let mut nodes = world.cluster.addresses();
     let (id, address) = (NodeId::new(99), hanging.local_addr().unwrap().to_string());
     nodes.insert(0, NodeAddress { id, address });
-    let options = ClientOptions {
-        call_deadline: CALL_DEADLINE,
-        ..ClientOptions::default()
-    };
+    let options = with_deadline(CALL_DEADLINE);
     let log = QuorumLog::new(fake::transport(), nodes, options, &tokio::runtime::Handle::current()).unwrap();
     for connections in [1, 0, 0] {
         log.status().await.unwrap();

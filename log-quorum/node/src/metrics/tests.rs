@@ -38,25 +38,18 @@ fn metrics_follow_the_naming_rules_and_help_texts_are_sentences() {
     }
 }
 
-struct Still;
-
-impl Clock for Still {
-    fn boot(&self) -> BootTime {
-        BootTime::from_nanos(0)
-    }
-
-    fn wall(&self) -> tenure_types::WallTime {
-        tenure_types::WallTime::from_unix_millis(0)
-    }
-}
-
-#[test]
-fn syncs_of_batches_are_measured_and_syncs_of_new_files_are_not() {
-    let syncs = Arc::new(Syncs::register(&Registry::new(), Arc::new(Still)).unwrap());
+fn counted_disk() -> (CountedDisk, Arc<Syncs>) {
+    let syncs = Arc::new(Syncs::register(&Registry::new(), Arc::new(ManualClock::new())).unwrap());
     let disk = CountedDisk {
         disk: Arc::new(SimDisk::new()),
         syncs: Arc::clone(&syncs),
     };
+    (disk, syncs)
+}
+
+#[test]
+fn syncs_of_batches_are_measured_and_syncs_of_new_files_are_not() {
+    let (disk, syncs) = counted_disk();
     let file = disk.create("a").unwrap();
     file.write_at(0, &[0; 8192]).unwrap();
     file.sync_all().unwrap();
@@ -83,11 +76,7 @@ fn the_shortest_sync_is_measured_only_for_small_batches() {
 
 #[test]
 fn syncs_of_new_journal_files_are_not_measured() {
-    let syncs = Arc::new(Syncs::register(&Registry::new(), Arc::new(Still)).unwrap());
-    let disk = CountedDisk {
-        disk: Arc::new(SimDisk::new()),
-        syncs: Arc::clone(&syncs),
-    };
+    let (disk, syncs) = counted_disk();
     // Large enough that creating a segment syncs it several times.
     let options = WalOptions {
         segment_bytes: 4 << 20,
@@ -113,11 +102,8 @@ fn waiting_times_are_shown_for_all_calls_and_for_each_tenant() {
     };
     waited.total_wait = counted.proposed_after;
     waited.tenants.insert(tenure_types::TenantId::new(7), counted);
-    let mut text = String::new();
     let families = show_call_stats(&[(GroupId::new(2), waited)]);
-    prometheus::TextEncoder::new()
-        .encode_utf8(&families, &mut text)
-        .unwrap();
+    let text = prometheus::TextEncoder::new().encode_to_string(&families).unwrap();
     for line in [
         r#"tenure_log_propose_wait_seconds_bucket{group="2",le="0.0001"} 0"#,
         r#"tenure_log_propose_wait_seconds_bucket{group="2",le="0.00025"} 3"#,
@@ -135,10 +121,7 @@ fn waiting_times_are_shown_for_all_calls_and_for_each_tenant() {
 fn retained_bytes_of_a_tenant_are_shown_for_each_log_group() {
     let retained = BTreeMap::from([(TenantId::new(7), 5)]);
     let families = [show_retained(&[(GroupId::new(2), retained)])];
-    let mut text = String::new();
-    prometheus::TextEncoder::new()
-        .encode_utf8(&families, &mut text)
-        .unwrap();
+    let text = prometheus::TextEncoder::new().encode_to_string(&families).unwrap();
     let shown = r#"tenure_log_tenant_retained_bytes{group="2",tenant_id="7"} 5"#;
     assert!(text.lines().any(|line| line == shown), "{text}");
 }

@@ -299,6 +299,19 @@ pub(crate) struct Received {
 }
 
 impl SnapshotFiles {
+    /// Returns the files of a group of quorum 1, for which there is always space.
+    #[cfg(test)]
+    pub(crate) fn for_tests(disk: Arc<dyn Disk>, group: GroupId) -> Self {
+        let quorum = tenure_log_storage::QuorumId::new(1);
+        Self {
+            disk,
+            identity: GroupIdentity { quorum, group },
+            formats: Formats::default(),
+            budget: DiskBudget::for_snapshots(),
+            incoming: Incoming::default(),
+        }
+    }
+
     /// Returns the file name of the current snapshot.
     pub(crate) fn name(&self) -> String {
         format!("group-{}.snapshot", self.identity.group.get())

@@ -375,13 +375,17 @@ mod tests {
     use tenure_log_storage::fault::SimDisk;
     use tenure_log_storage::{WalOptions, WalWriter, Wrote};
 
-    /// Logs of two groups on one node, with a writer that the test drives.
-    fn stores() -> (LogStore, LogStore, WalWriter) {
+    fn open_wal(disk: SimDisk, groups: u32) -> (Wal, WalWriter) {
         let options = WalOptions {
             segment_bytes: 1 << 20,
             ..WalOptions::default()
         };
-        let (wal, writer) = Wal::open(Arc::new(SimDisk::new()), 2, options).unwrap();
+        Wal::open(Arc::new(disk), groups, options).unwrap()
+    }
+
+    /// Logs of two groups on one node, with a writer that the test drives.
+    fn stores() -> (LogStore, LogStore, WalWriter) {
+        let (wal, writer) = open_wal(SimDisk::new(), 2);
         let flushed = Flushed::default();
         let store = |group| LogStore::new(wal.clone(), flushed.clone(), GroupId::new(group), ColdReads::Inline);
         (store(0), store(1), writer)
@@ -418,11 +422,7 @@ mod tests {
     #[tokio::test]
     async fn a_vote_is_saved_on_a_full_disk_after_any_entries() {
         let disk = SimDisk::new();
-        let options = WalOptions {
-            segment_bytes: 1 << 20,
-            ..WalOptions::default()
-        };
-        let (wal, mut writer) = Wal::open(Arc::new(disk.clone()), 1, options).unwrap();
+        let (wal, mut writer) = open_wal(disk.clone(), 1);
         let mut store = LogStore::new(wal, Flushed::default(), GroupId::new(0), ColdReads::Inline);
         disk.capacity_bytes(Some(0));
         for index in 0.. {
@@ -444,12 +444,8 @@ mod tests {
     #[test]
     fn a_group_has_begun_after_its_first_vote_even_after_a_restart() {
         let disk = SimDisk::new();
-        let options = WalOptions {
-            segment_bytes: 1 << 20,
-            ..WalOptions::default()
-        };
         let open = || {
-            let (wal, writer) = Wal::open(Arc::new(disk.reopen()), 1, options).unwrap();
+            let (wal, writer) = open_wal(disk.reopen(), 1);
             let store = LogStore::new(wal, Flushed::default(), GroupId::new(0), ColdReads::Inline);
             (store, writer)
         };

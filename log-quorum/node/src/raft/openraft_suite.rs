@@ -6,11 +6,10 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 use tenure_log::ManualClock;
-use tenure_log_storage::{Disk, QuorumId, Scheduling, StdDisk, Wal, WalOptions, WalThread};
+use tenure_log_storage::{Disk, Scheduling, StdDisk, Wal, WalOptions, WalThread};
 use tenure_types::{GroupId, LeaseLength};
 
-use super::format::Formats;
-use super::group_snapshot::{GroupIdentity, Incoming, SnapshotFiles};
+use super::group_snapshot::SnapshotFiles;
 use super::log_store::{ColdReads, Flushed, LogStore};
 use super::state_machine::StateMachine;
 use super::types::TypeConfig;
@@ -55,16 +54,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Journal> for Journals {
         let store = LogStore::new(wal.clone(), Flushed::default(), GroupId::new(1), ColdReads::OffThread);
         let lease_max = LeaseLength::from_millis(10_000).unwrap();
         let state = SharedState::new(GroupState::new(lease_max, 1 << 20, DiskBudget::for_snapshots()));
-        let snapshots = SnapshotFiles {
-            disk,
-            identity: GroupIdentity {
-                quorum: QuorumId::new(1),
-                group: GroupId::new(1),
-            },
-            formats: Formats::default(),
-            budget: DiskBudget::for_snapshots(),
-            incoming: Incoming::default(),
-        };
+        let snapshots = SnapshotFiles::for_tests(disk, GroupId::new(1));
         let state_machine = StateMachine::new(state, Arc::new(ManualClock::new()), store.clone(), snapshots);
         let journal = Journal {
             wal,

@@ -267,11 +267,9 @@ mod tests {
     use openraft::storage::IOFlushed;
     use tenure_log::ManualClock;
     use tenure_log_storage::fault::SimDisk;
-    use tenure_log_storage::{Disk, QuorumId, Wal, WalOptions};
+    use tenure_log_storage::{Disk, Wal, WalOptions};
     use tenure_types::LeaseLength;
 
-    use super::super::format::Formats;
-    use super::super::group_snapshot::{GroupIdentity, Incoming};
     use super::super::log_store::{ColdReads, Flushed};
     use super::super::types::Entry;
     use super::*;
@@ -293,16 +291,7 @@ mod tests {
         journal.save_committed(Some(at(90))).await.unwrap();
         let lease_max = LeaseLength::from_millis(1000).unwrap();
         let state = SharedState::new(GroupState::new(lease_max, 0, DiskBudget::for_snapshots()));
-        let files = SnapshotFiles {
-            disk,
-            identity: GroupIdentity {
-                quorum: QuorumId::new(1),
-                group: GroupId::new(0),
-            },
-            formats: Formats::default(),
-            budget: DiskBudget::for_snapshots(),
-            incoming: Incoming::default(),
-        };
+        let files = SnapshotFiles::for_tests(disk, GroupId::new(0));
         let mut state_machine = StateMachine::new(state, Arc::new(ManualClock::new()), journal, files);
         state_machine.restore().await.unwrap();
         assert_eq!(state_machine.applied_state().await.unwrap().0, Some(at(90)));

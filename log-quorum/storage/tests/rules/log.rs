@@ -50,8 +50,7 @@ fn a_reopened_log_has_the_same_state() {
     wal.append(B, entries(1001..=1001, 10), Done::Nothing);
     drain(&mut writer);
     for _ in 0..3 {
-        disk.freeze();
-        let (wal, _writer) = open(&disk.reopen());
+        let (wal, _writer) = restart(&disk);
         let expected = GroupState {
             vote: Some(Bytes::from_static(b"vote")),
             committed: Some(Bytes::from_static(b"committed")),
@@ -127,8 +126,7 @@ fn a_commit_mark_causes_no_batch_and_joins_the_next_one() {
     wal.save_vote(B, Bytes::new(), Done::Nothing);
     assert!(matches!(writer.write_queued(), Ok(Wrote::Batch { records: 2, .. })));
     wal.save_committed(A, Bytes::from_static(b"never written"));
-    disk.freeze();
-    let (wal, _writer) = open(&disk.reopen());
+    let (wal, _writer) = restart(&disk);
     assert_eq!(wal.state(A).committed, Some(Bytes::from_static(b"late")));
 }
 
@@ -139,8 +137,7 @@ fn a_commit_mark_never_overtakes_earlier_entries() {
     wal.append(A, entries(0..=5, 10 << 10), Done::Nothing);
     wal.save_committed(A, Bytes::from_static(b"5"));
     writer.write_queued().unwrap();
-    disk.freeze();
-    let (wal, _writer) = open(&disk.reopen());
+    let (wal, _writer) = restart(&disk);
     assert_eq!((wal.state(A).last, wal.state(A).committed), (Some(0), None));
 }
 
@@ -156,8 +153,7 @@ fn entries_after_a_truncation_replace_earlier_ones() {
     assert_eq!(all(&wal, A), expected);
     drain(&mut writer);
     assert_eq!(all(&wal, A), expected);
-    disk.freeze();
-    let (wal, mut writer) = open(&disk.reopen());
+    let (wal, mut writer) = restart(&disk);
     assert_eq!(all(&wal, A), expected);
     wal.truncate_after(A, None, Done::Nothing);
     wal.append(A, entries(3..=4, 9), Done::Nothing);
@@ -183,8 +179,7 @@ fn purged_segments_are_recycled_so_disk_usage_is_bounded() {
     assert_eq!(usage.live_bytes, 5000);
     assert_eq!(usage.queued_bytes, 0);
     assert!(usage.allocated_bytes <= (5 * 64) << 10, "{usage:?}");
-    disk.freeze();
-    assert_eq!(all(&open(&disk.reopen()).0, A), entries(1995..=1999, 1000));
+    assert_eq!(all(&restart(&disk).0, A), entries(1995..=1999, 1000));
 }
 
 #[test]
@@ -248,8 +243,7 @@ fn a_group_without_purges_keeps_its_segments() {
     }
     assert!(wal.usage().segments >= 5);
     assert_eq!(all(&wal, B), entries(7..=7, 50));
-    disk.freeze();
-    let (wal, mut writer) = open(&disk.reopen());
+    let (wal, mut writer) = restart(&disk);
     assert_eq!(all(&wal, B), entries(7..=7, 50));
     wal.purge(B, 7, Bytes::new(), Done::Nothing);
     drain(&mut writer);
@@ -266,10 +260,8 @@ fn an_entry_may_be_larger_than_a_segment() {
     drain(&mut writer);
     let expected = [(0, 10), (1, 300 << 10), (2, 10)].map(|(index, bytes)| entry(index, bytes));
     assert_eq!(all(&wal, A), expected);
-    disk.freeze();
-    assert_eq!(all(&open(&disk.reopen()).0, A), expected);
-    disk.freeze();
-    let (wal, mut writer) = open(&disk.reopen());
+    assert_eq!(all(&restart(&disk).0, A), expected);
+    let (wal, mut writer) = restart(&disk);
     assert_eq!(all(&wal, A), expected);
     for index in 3..30 {
         wal.append(A, entries(index..=index, 5000), Done::Nothing);
@@ -334,8 +326,7 @@ fn a_full_disk_stalls_the_writer_until_there_is_space() {
     drain(&mut writer);
     assert_eq!(calls.seen(), ["append"]);
     assert!(!wal.usage().stalled);
-    disk.freeze();
-    assert_eq!(all(&open(&disk.reopen()).0, A), entries(0..=59, 1000));
+    assert_eq!(all(&restart(&disk).0, A), entries(0..=59, 1000));
 }
 
 #[test]
@@ -356,8 +347,7 @@ fn a_purge_frees_space_on_a_full_disk() {
     drain(&mut writer);
     assert_eq!(calls.seen(), ["append", "purge"]);
     assert_eq!(all(&wal, A), entries(last..=last + 1, 2000));
-    disk.freeze();
-    assert_eq!(all(&open(&disk.reopen()).0, A), entries(last..=last + 1, 2000));
+    assert_eq!(all(&restart(&disk).0, A), entries(last..=last + 1, 2000));
 }
 
 /// Creates a log with this many groups and fills a disk that has space for three segments and the reserve. Each group
@@ -420,8 +410,7 @@ fn on_a_full_disk_votes_are_written_after_earlier_submissions() {
     assert!(matches!(writer.write_queued(), Ok(Wrote::Batch { records: 2, .. })));
     assert!(!wal.usage().stalled, "the queue is empty");
     assert_eq!(calls.seen(), ["first", "later", "second"]);
-    disk.freeze();
-    let (wal, _writer) = open(&disk.reopen());
+    let (wal, _writer) = restart(&disk);
     assert_eq!(wal.state(B).vote, Some(Bytes::from_static(b"second")));
     assert_eq!(all(&wal, A), entries(1..=last + 1, 2000));
 }
@@ -449,14 +438,12 @@ fn a_stalled_node_can_restart_and_a_purge_frees_its_disk() {
     let written = entries(1..=last - 1, 2000);
     assert_eq!(all(&wal, A), entries(1..=last, 2000));
     for _ in 0..3 {
-        disk.freeze();
-        let (wal, mut writer) = open(&disk.reopen());
+        let (wal, mut writer) = restart(&disk);
         assert_eq!(all(&wal, A), written);
         wal.append(A, entries(last..=last, 2000), Done::Nothing);
         assert_eq!(writer.write_queued().unwrap(), Wrote::Stalled);
     }
-    disk.freeze();
-    let (wal, mut writer) = open(&disk.reopen());
+    let (wal, mut writer) = restart(&disk);
     wal.append(A, entries(last..=last, 2000), Done::Nothing);
     for (group, upto) in [(A, last - 1), (B, 1), (GroupId::new(2), 1)] {
         wal.purge(group, upto, Bytes::new(), Done::Nothing);
@@ -529,8 +516,7 @@ fn a_closed_log_rejects_submissions_and_ends_with_a_mark() {
     assert!(matches!(writer.write_queued(), Ok(Wrote::Batch { records: 0, .. })));
     assert_eq!(writer.write_queued().unwrap(), Wrote::Nothing);
     assert_eq!(calls.seen(), ["before"]);
-    disk.freeze();
-    assert_eq!(all(&open(&disk.reopen()).0, A), entries(0..=0, 10));
+    assert_eq!(all(&restart(&disk).0, A), entries(0..=0, 10));
 }
 
 #[test]
@@ -546,8 +532,7 @@ fn the_end_is_marked_once_per_pause_and_the_log_continues_after_the_mark() {
         assert!(disk.counts().syncs <= syncs + 1, "{index}");
     }
     assert_eq!(all(&wal, A), entries(0..=39, 2000));
-    disk.freeze();
-    assert_eq!(all(&open(&disk.reopen()).0, A), entries(0..=39, 2000));
+    assert_eq!(all(&restart(&disk).0, A), entries(0..=39, 2000));
 }
 
 #[test]

@@ -63,8 +63,7 @@ fn a_torn_last_batch_is_cut_off() {
     assert_eq!(all(&wal, A), entries(0..=3, 100));
     wal.append(A, entries(4..=4, 77), Done::Nothing);
     drain(&mut writer);
-    disk.freeze();
-    assert_eq!(all(&open(&disk.reopen()).0, A).last(), Some(&entry(4, 77)));
+    assert_eq!(all(&restart(&disk).0, A).last(), Some(&entry(4, 77)));
 }
 
 #[test]
@@ -377,8 +376,7 @@ fn a_read_that_fails_ends_recovery_and_is_neither_damage_nor_the_end_of_the_log(
             panic!("read {reads} failed, but no error was returned");
         };
         assert!(!error.is_damage(), "{error} at read {reads}");
-        disk.freeze();
-        assert_eq!(all(&open(&disk.reopen()).0, A), entries(0..=14, 100), "read {reads}");
+        assert_eq!(all(&restart(&disk).0, A), entries(0..=14, 100), "read {reads}");
     }
 }
 
@@ -442,8 +440,7 @@ fn a_batch_whose_sync_failed_is_not_reported_as_damage_when_the_page_cache_drops
         if reads.load(Ordering::SeqCst) <= at {
             return;
         }
-        disk.freeze();
-        assert_eq!(all(&open(&disk.reopen()).0, A)[..5], entries(0..=4, 100));
+        assert_eq!(all(&restart(&disk).0, A)[..5], entries(0..=4, 100));
     }
 }
 
@@ -481,8 +478,7 @@ fn leftovers_of_an_interrupted_copy_are_not_found_behind_a_shorter_copy() {
             disk.crash(&mut SmallRng::seed_from_u64(seed));
             let found = all(&open(&disk.reopen()).0, A);
             shorter += usize::from(found.len() == 5);
-            disk.freeze();
-            assert_eq!(all(&open(&disk.reopen()).0, A), found, "{changes} changes, seed {seed}");
+            assert_eq!(all(&restart(&disk).0, A), found, "{changes} changes, seed {seed}");
         }
     }
     assert!(shorter > 0);
@@ -554,7 +550,6 @@ fn segments_of_another_size_are_read_and_spares_of_another_size_replaced() {
     assert_eq!(all(&wal, A), entries(0..=39, 100));
     wal.append(A, entries(40..=99, 2000), Done::Nothing);
     drain(&mut writer);
-    disk.freeze();
-    let (wal, _writer) = open(&disk.reopen());
+    let (wal, _writer) = restart(&disk);
     assert_eq!(wal.state(A).last, Some(99));
 }

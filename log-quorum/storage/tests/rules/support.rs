@@ -26,6 +26,12 @@ pub(crate) fn open(disk: &SimDisk) -> (Wal, WalWriter) {
     try_open(disk).unwrap()
 }
 
+/// Ends the process that uses the disk, and opens the log in the next one.
+pub(crate) fn restart(disk: &SimDisk) -> (Wal, WalWriter) {
+    disk.freeze();
+    open(&disk.reopen())
+}
+
 pub(crate) fn try_open(disk: &SimDisk) -> Result<(Wal, WalWriter), WalError> {
     Wal::open(Arc::new(disk.clone()), GROUPS, OPTIONS)
 }

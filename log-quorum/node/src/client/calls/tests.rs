@@ -19,27 +19,24 @@ fn permit(bytes: usize) -> CallPermit {
     CallLimit::new(100, usize::MAX).take(bytes).unwrap()
 }
 
+fn add(calls: &mut Calls, call: wire::Call, reply_to: ReplySender, permit: CallPermit, at: Instant) {
+    calls.add(vec![Submitted {
+        call,
+        reply_to,
+        permit,
+        at,
+    }]);
+}
+
 fn add_append(calls: &mut Calls, prev_lsn: u64, now: Instant) -> Reply<Appended, Unsettled> {
     let (reply_to, reply) = pending_append();
-    let submitted = Submitted {
-        call: append(prev_lsn),
-        reply_to,
-        permit: permit(10),
-        at: now,
-    };
-    calls.add(vec![submitted]);
+    add(calls, append(prev_lsn), reply_to, permit(10), now);
     reply
 }
 
 fn add_create(calls: &mut Calls, now: Instant) -> Reply<(), CreateRefused> {
     let (reply_to, reply) = pending_create();
-    let submitted = Submitted {
-        call: create(),
-        reply_to,
-        permit: permit(10),
-        at: now,
-    };
-    calls.add(vec![submitted]);
+    add(calls, create(), reply_to, permit(10), now);
     reply
 }
 
@@ -103,12 +100,7 @@ fn small_appends_of_one_stream_overtake_the_large_values_of_another() {
     let (mut calls, now) = (calls(), Instant::now());
     let large = |calls: &mut Calls| {
         let (reply_to, reply) = pending_append();
-        calls.add(vec![Submitted {
-            call: append(1),
-            reply_to,
-            permit: permit(1 << 20),
-            at: now,
-        }]);
+        add(calls, append(1), reply_to, permit(1 << 20), now);
         reply
     };
     let _replies: Vec<_> = (0..40).map(|_| large(&mut calls)).collect();
@@ -121,12 +113,7 @@ fn small_appends_of_one_stream_overtake_the_large_values_of_another() {
         append.stream += 1;
     }
     let (reply_to, _small_reply) = pending_append();
-    calls.add(vec![Submitted {
-        call: small.clone(),
-        reply_to,
-        permit: permit(10),
-        at: now,
-    }]);
+    add(&mut calls, small.clone(), reply_to, permit(10), now);
     assert!(calls.wants_to_send());
     assert_eq!(sent_calls(&calls.next_message(1, now)), [small]);
 }
@@ -139,12 +126,8 @@ fn a_tenant_with_many_streams_sends_no_more_than_one_with_a_single_stream() {
         if let Some(wire::call::Call::Append(append)) = &mut call.call {
             append.stream = stream;
         }
-        calls.add(vec![Submitted {
-            call,
-            reply_to: pending_append().0,
-            permit: limit.take_for(Some(TenantId::new(tenant)), 100).unwrap(),
-            at: now,
-        }]);
+        let permit = limit.take_for(Some(TenantId::new(tenant)), 100).unwrap();
+        add(&mut calls, call, pending_append().0, permit, now);
     }
     let sent = sent_calls(&calls.next_message(2000, now));
     let is_of_second =
@@ -339,13 +322,7 @@ fn a_number_contains_the_call_and_its_send_count() {
 fn only_large_appends_to_a_node_that_still_leads_get_more_time() {
     for (bytes, leads_for, expires_after) in [(10, 99, 5), (1 << 18, 0, 5), (1 << 18, 20, 25), (1 << 18, 99, 60)] {
         let (mut calls, at, (reply_to, _reply)) = (calls(), Instant::now(), pending_append());
-        let (call, permit) = (append(0), permit(bytes));
-        calls.add(vec![Submitted {
-            call,
-            reply_to,
-            permit,
-            at,
-        }]);
+        add(&mut calls, append(0), reply_to, permit(bytes), at);
         send(&mut calls, at);
         let expired = (0..99).find(|second| {
             calls.extend(|| Some(at + Duration::from_secs(leads_for.min(*second))));

@@ -37,16 +37,7 @@ fn stream(number: u32) -> StreamId {
 }
 
 fn files(disk: &SimDisk) -> SnapshotFiles {
-    SnapshotFiles {
-        disk: Arc::new(disk.clone()),
-        identity: GroupIdentity {
-            quorum: QuorumId::new(1),
-            group: GROUP,
-        },
-        formats: Formats::default(),
-        budget: DiskBudget::for_snapshots(),
-        incoming: Incoming::default(),
-    }
+    SnapshotFiles::for_tests(Arc::new(disk.clone()), GROUP)
 }
 
 /// Group on one node, without Raft.

@@ -10,7 +10,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use tenure_log::ManualClock;
 use tenure_log_protocol::{Call, Create};
 use tenure_log_storage::fault::SimDisk;
-use tenure_log_storage::{Disk, QuorumId, Wal, WalOptions, WalWriter, Wrote};
+use tenure_log_storage::{Wal, WalOptions, WalWriter, Wrote};
 use tenure_types::{Clock, LeaseLength, StreamId, TenantId};
 
 use super::*;
@@ -18,7 +18,6 @@ use crate::convert;
 use crate::disk_budget::DiskBudget;
 use crate::group::state::{GroupState, SharedState};
 use crate::raft::format::Formats;
-use crate::raft::group_snapshot::{GroupIdentity, Incoming};
 use crate::raft::log_store::{ColdReads, Flushed, LogStore};
 use crate::raft::state_machine::StateMachine;
 use crate::raft::stored::BatchWriter;
@@ -42,19 +41,6 @@ fn at(term: u64, index: u64) -> LogId {
 fn stream_of(id: LogId) -> StreamId {
     let number = id.leader_id.term * 1000 + id.index;
     StreamId::new(GROUP, u32::try_from(number).unwrap())
-}
-
-fn files(disk: Arc<dyn Disk>, group: GroupId) -> SnapshotFiles {
-    SnapshotFiles {
-        disk,
-        identity: GroupIdentity {
-            quorum: QuorumId::new(1),
-            group,
-        },
-        formats: Formats::default(),
-        budget: DiskBudget::for_snapshots(),
-        incoming: Incoming::default(),
-    }
 }
 
 fn no_streams() -> SharedState {
@@ -108,7 +94,7 @@ impl Journal {
         while self.writer.write_queued().unwrap() != Wrote::Nothing {}
         self.disk.freeze();
         let disk = Arc::new(self.disk.reopen());
-        let (files, state) = (files(disk.clone(), GROUP), no_streams());
+        let (files, state) = (SnapshotFiles::for_tests(disk.clone(), GROUP), no_streams());
         let clock: Arc<dyn Clock> = Arc::new(ManualClock::new());
         let mut replay = Replay::default();
         let applier = Applier::new(state.clone(), Arc::clone(&clock));
@@ -211,7 +197,7 @@ fn the_group_with_the_most_entries_waiting_for_a_mark_is_left_out_when_the_share
     let [more, less] = [0, 1].map(GroupId::new);
     for group in [more, less] {
         let applier = Applier::new(no_streams(), Arc::new(ManualClock::new()));
-        let files = files(Arc::new(SimDisk::new()), group);
+        let files = SnapshotFiles::for_tests(Arc::new(SimDisk::new()), group);
         replay.begin(&files, applier).unwrap();
     }
     // Each group alone would stay below the limit.
