@@ -725,9 +725,9 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "serve-until-quiet",
-        file: "dataplane/tenant/src/replica/own.rs",
-        text: "(change, replica.vacate(change).await)",
-        without: "(change, ())",
+        file: "dataplane/tenant/src/frontend/vacate.rs",
+        text: "|| runs_script()) && Instant::now() < deadline {",
+        without: "|| runs_script()) && Instant::now() > deadline {",
         target: "--package tenure-tenant --lib",
         test: "connection::tests::departure::a_client_is_served_after_moving_while_new_ones_wait",
     },
