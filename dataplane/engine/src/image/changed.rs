@@ -1,5 +1,6 @@
 //! Names of changed keys, for clients that cache values.
-//! Guarantees that every key that an effect changes is named, whether it is written or replayed. Changes that were undone stay named.
+//! Guarantees that every key that an effect changes is named, whether it is written or replayed, unless a flush is reported.
+//! Changes that were undone stay named.
 
 use super::Image;
 use crate::{Cause, Observed, Observer, OwnedArgs};

@@ -11,12 +11,12 @@ use tenure_types::WallTime;
 
 use super::{Database, DatabaseNumber, Entry, KeyPosition, Keyspace, Usage};
 
-/// Follower of the changes of keys.
+/// Receiver of all changes of keys.
 pub trait Observer: Any + Debug + Send {
-    /// Is called with the data as it is before a change.
+    /// Sees the data before a change.
     fn before(&mut self, _: Observed<'_>) {}
 
-    /// Is called with the data as it is after the same change, which may have left it as it was.
+    /// Sees the data after the same change. The data may be unchanged.
     fn after(&mut self, _: Observed<'_>) {}
 }
 
@@ -76,7 +76,7 @@ impl Observers {
         observer.downcast_ref()
     }
 
-    /// Does the same, to change the observer.
+    /// Returns the observer of a type, mutably.
     #[inline]
     pub fn get_mut<T: Observer>(&mut self) -> Option<&mut T> {
         let index = self.index_of::<T>()?;

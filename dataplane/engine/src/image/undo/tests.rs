@@ -142,7 +142,7 @@ fn write_database(image: &mut Image, dice: &mut Dice) -> Applied {
             Effect::CopyTo { from, to, database }
         }
         11 => {
-            // So many keys that FLUSHDB doesn't remove them one by one.
+            // Makes the database large, so that FLUSHDB removes all its keys at once.
             for number in 0..1_000_u32 {
                 image.write(Effect::set(&number.to_le_bytes(), &[b'v'; 200])).unwrap();
             }
