@@ -32,8 +32,8 @@ pub struct Cluster {
     pub window_from: Option<WallTime>,
     /// Last time that the memory limit was lowered.
     pub lowered: Option<Lowered>,
-    /// Earlier memory limit, in bytes, which the nodes keep while replicas move to nodes with room for that in `spec`, or while the cluster
-    /// wakes to show that its keys fit into it.
+    /// Previous memory limit, in bytes. Nodes keep it while replicas move to nodes with room for the new limit, or while the cluster wakes
+    /// to check that its keys fit.
     pub held_memory_bytes: Option<u64>,
     /// Resharding in progress.
     pub resharding: Option<Resharding>,
@@ -58,7 +58,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Whether its replicas are retired when they leave. Only cluster clients remember other addresses than the URL.
+    /// Whether removed replicas are retired instead of deleted. Only cluster clients remember addresses other than the URL.
     pub fn keeps_addresses(&self) -> bool {
         self.spec.mode() == ClusterMode::Cluster
     }
@@ -194,7 +194,7 @@ pub struct Shard {
     pub owned: Option<(Epoch, Owner)>,
     /// Initial data of the shard.
     pub beginning: Beginning,
-    /// Place in the history of reshardings.
+    /// Position in the resharding history.
     pub lineage: Lineage,
     /// Revision of the row.
     pub revision: Revision,
@@ -264,7 +264,7 @@ pub struct Replica {
     pub port: u16,
     /// Whether the port is the one that replicas of the node share. Only in standalone clusters, whose clients are never redirected.
     pub shares_port: bool,
-    /// Whether the port is also that of an older replica of the cluster, until the end of the resharding that has added this one.
+    /// Whether the replica is a child that shares its port with an older replica, until the resharding ends.
     pub inherits_port: bool,
     /// Desired state of the replica.
     pub state: ReplicaState,

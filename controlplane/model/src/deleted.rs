@@ -93,7 +93,7 @@ impl DeletedCluster<'_> {
     }
 }
 
-/// Returns the depth of the parents of these shards, if the history of each goes back to them.
+/// Returns the depth of the parents of these shards, if each shard's history reaches back to them.
 fn depth_before(shards: impl IntoIterator<Item = Lineage>) -> Option<u32> {
     let depths = shards
         .into_iter()

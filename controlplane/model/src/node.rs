@@ -167,7 +167,7 @@ pub enum Standing {
     Sealed,
     /// Has dropped its data because its cluster is idle.
     Asleep,
-    /// Is between sleep and service, in either direction, and has no problem.
+    /// Is waking up or falling asleep, without a problem.
     Waking,
 }
 

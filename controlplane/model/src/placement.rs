@@ -138,8 +138,8 @@ pub fn place(inventory: &Inventory, request: &PlacementRequest) -> Result<Vec<Ve
         .map_err(|no_capacity| with_shared_zones_checked(no_capacity, inventory, request))
 }
 
-/// Places the children of a resharding. The n-th one takes over addresses of the n-th list, in its order, where their nodes have room.
-/// If the others don't fit then, only the first address of each list is kept, or else none.
+/// Places the children of a resharding. The n-th child takes the addresses of the n-th list, in order, where the nodes have room.
+/// If that plan fails or displaces a primary, only the first address of each list is kept. As a last resort, none is.
 pub fn place_at(
     inventory: &Inventory,
     request: &PlacementRequest,

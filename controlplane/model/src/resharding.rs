@@ -11,7 +11,7 @@ use crate::{ClusterId, Shard, SlotRange, World};
 pub struct Resharding {
     /// Current phase.
     pub phase: Phase,
-    /// Settings of the shards that are not current: those of the children, and from the switch on those of the parents.
+    /// Settings of the shards that are not current: the children before the switch, the parents after it.
     pub other: ClusterSpec,
 }
 
@@ -19,16 +19,16 @@ pub struct Resharding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
-    /// The parents get new snapshots. Nodes don't know the children yet.
+    /// The parents are being snapshotted. Nodes don't know the children yet.
     Preparing {
         /// Earliest start time of these snapshots.
         from: WallTime,
     },
     /// The children load and follow their parents. The last phase that can be cancelled.
     Loading,
-    /// The parents have the order to seal. Ends when every child has an owner.
+    /// The seal is ordered. Ends when every child has an owner.
     Sealing,
-    /// The children serve, but still need their parents to load. Ends when they have snapshots of their own.
+    /// The children serve, but still load from their parents. Ends when they have their own snapshots.
     Saving {
         /// Earliest start time of the parents' final snapshots.
         from: WallTime,
@@ -36,13 +36,13 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Whether the parents have had the order to seal.
+    /// Whether the seal has been ordered.
     pub const fn has_sealed(self) -> bool {
         matches!(self, Self::Sealing | Self::Saving { .. })
     }
 }
 
-/// Place of a shard in the history of its cluster. Stored as JSON.
+/// Position of a shard in the resharding history of its cluster. Stored as JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Lineage {
@@ -50,9 +50,9 @@ pub struct Lineage {
     pub stage: Stage,
     /// Number of reshardings before the shard. Its parents have one less.
     pub depth: u32,
-    /// Time of the last seal of its parents. Earlier moments are restored from them. `None` if there are none to restore.
+    /// Time of the last seal of its parents. Earlier points in time are restored from the parents. `None` if they can't be restored.
     pub began_at: Option<WallTime>,
-    /// Index of a retired shard among the shards of its time. Its addresses stand for the present shard with that index.
+    /// Index of a retired shard among the parents of its resharding. Its addresses map to the current shard with that index.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub position: Option<u32>,
 }
@@ -68,7 +68,7 @@ pub enum Stage {
     Current,
     /// A parent after the switch. Followed by `Retired`.
     Sealed,
-    /// Nothing needs the stream, so it is deleted. The row stays for as long as it has retired replicas.
+    /// The stream is no longer needed, and is deleted. The row stays while the shard has retired replicas.
     Retired {
         /// Time when the shard was retired.
         at: WallTime,
@@ -86,7 +86,7 @@ impl Shard {
         matches!(self.lineage.stage, Stage::Sealed | Stage::Retired { .. })
     }
 
-    /// Returns the shard in another stage, without an order to hand over.
+    /// Returns the shard in another stage, without a handover order.
     #[must_use]
     pub fn in_stage(&self, stage: Stage) -> Self {
         Self {
@@ -112,7 +112,7 @@ impl World {
         })
     }
 
-    /// Returns the shards that a shard still loads its data from, ordered by name. None unless it is a child in a resharding.
+    /// Returns the parents that a shard still loads from, ordered by name. Empty unless it is a child in a resharding.
     pub fn parents_of<'a>(&'a self, child: &'a Shard) -> impl Iterator<Item = &'a Shard> {
         let stages = self.stages_of(child.cluster);
         let stages = stages.filter(|(_, children)| *children == child.lineage.stage);

@@ -160,7 +160,7 @@ impl World {
         all.filter(|replica| replica.state != ReplicaState::Leaving)
     }
 
-    /// Returns the write that takes a member out of its shard. It is retired if cluster clients may know its address.
+    /// Returns the write that removes a member from its shard. The member is retired if cluster clients may know its address.
     pub fn dismissal(&self, member: &Replica, now: WallTime) -> Write {
         let shown = self
             .shard(member.shard)

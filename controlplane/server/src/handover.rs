@@ -1,8 +1,8 @@
 //! Handover: an owner releases its epoch to a replica that has caught up, so that nobody waits for a lease to expire.
-//! A requested one is the workflow [`Failover`]. Moves, drains and rebalances take the same steps with [`hand_over`].
+//! The workflow [`Failover`] runs a requested handover. Moves, drains and rebalances take the same steps with [`hand_over`].
 //!
 //! 1. Wait until the next primary is at most [`LAG_RECORDS_MAX`] records behind.
-//! 2. Write the preferred node and the epoch to release to the row of the shard, which nodes are sent.
+//! 2. Write the order to the shard's row: the preferred node, and the epoch to release. Nodes get it in their desired state.
 //! 3. The owner releases the epoch, and the preferred node takes it.
 //! 4. Withdraw the order.
 //!
@@ -19,7 +19,7 @@ use crate::text::data_node;
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
 
-/// Maximum lag of the next primary, in records, when the owner is told to release its epoch. It reads them while the owner drains.
+/// Maximum lag of the next primary when the release is ordered, in records. It catches up while the owner drains.
 const LAG_RECORDS_MAX: u64 = 1000;
 /// Timeout of the whole handover.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ impl Workflow for Failover {
         progress
     }
 
-    /// An owner that has the order already may still release its epoch.
+    /// Withdraws the order. An owner that has already received it may still release its epoch.
     fn cancel(&self, view: &View) -> Result<Change, &'static str> {
         let writes = Vec::from_iter(view.shard(self.shard).map(|shard| Write::shard(withdrawn(view, shard))));
         Ok(Change { writes })
@@ -69,13 +69,13 @@ pub(crate) fn is_failing_over(view: &View, shard: &Shard) -> bool {
     failovers.any(|failover| failover.shard == shard.id)
 }
 
-/// Whether the primary of a shard is about to change as planned.
+/// Whether a handover of the shard is ordered or requested.
 pub(crate) fn is_handing_over(view: &View, shard: &Shard) -> bool {
     shard.give_up.is_some() || is_failing_over(view, shard)
 }
 
-/// Returns the best of the live replicas that follow: one that leaves no other replica behind, then one whose node is not
-/// drained, then the most advanced one, then the one with the lowest number.
+/// Returns the best live follower. Criteria, in order: the other live replicas can read its engine version, its node is not drained, it has
+/// the highest LSN, it has the lowest node number.
 pub(crate) fn most_advanced(view: &View, shard: &Shard, owner: Option<NodeId>) -> Option<NodeId> {
     let others = view.members_of(shard.id).map(|replica| replica.node);
     let alive = others.filter(|node| owner != Some(*node) && view.is_alive(*node));
@@ -88,7 +88,7 @@ pub(crate) fn most_advanced(view: &View, shard: &Shard, owner: Option<NodeId>) -
     following.max().map(|(_, std::cmp::Reverse(node))| node)
 }
 
-/// Returns the state of a handover without an operation, and the order to begin it once that is possible. `moves` withdraws the order.
+/// Advances a handover that has no operation. Returns its status message, and the order once it can be given. `moves` withdraws the order.
 pub(crate) fn hand_over(view: &View, shard: &Shard, to: NodeId) -> (String, Option<Write>) {
     let (progress, next) = step(view, shard, to, false);
     let (Progress::At(_, detail) | Progress::Done(detail) | Progress::Failed(OperationError { detail, .. })) = progress;
@@ -134,7 +134,7 @@ fn step(view: &View, shard: &Shard, to: NodeId, is_late: bool) -> (Progress, Opt
     if let Some(left_behind) = view.left_behind(shard, to, may_own) {
         return finished(Progress::failed("newer-engine", left_behind.to_string()));
     }
-    // Another replica took the epoch before the next primary did, and has to release it in turn.
+    // Another replica took the epoch before the target did, and must release it too.
     let is_taken = shard.give_up.is_some_and(|ordered| ordered < epoch);
     match shard.give_up {
         _ if is_late && is_taken => {
@@ -183,9 +183,9 @@ pub(crate) fn withdrawn(view: &View, shard: &Shard) -> Shard {
     }
 }
 
-/// Returns the number of records that the next primary lacks. `None` if it does not follow.
+/// Returns the lag of the next primary, in records. `None` if it does not follow.
 fn lag(view: &View, shard: &Shard, seen: &StreamSeen, to: NodeId) -> Option<u64> {
-    // Its report may be older than its removal.
+    // The replica may have been removed since its last report.
     view.members_of(shard.id).find(|replica| replica.node == to)?;
     let replica = view
         .seen(shard, to)

@@ -1,12 +1,12 @@
-//! Moves: the one way in which a replica gets to another node while its shard serves.
+//! Moves: the only way to migrate a replica to another node while its shard serves.
 //!
 //! 1. Add the new replica. Its row names the old one.
 //! 2. Wait until it follows, and until the nodes that forward clients know it.
 //! 3. If the old replica is the primary, hand the shard over.
 //! 4. Remove the old replica, or retire it in cluster mode.
 //!
-//! Guarantees that a shard never has fewer replicas that follow because of a move. Operations only do step 1; `progress` does the rest from
-//! rows and reports, so a crash needs no recovery. A move holds no lock: its tenant can change or delete the cluster meanwhile.
+//! Guarantees that a move never reduces the number of followers. Operations only do step 1. `progress` derives the rest from rows and
+//! reports, so a crash needs no recovery. A move holds no lock: the tenant can change or delete the cluster meanwhile.
 
 mod progress;
 
@@ -24,11 +24,11 @@ use crate::view::View;
 /// Maximum number of moves that a request plans.
 pub(crate) const PLANNED_MAX: usize = 500;
 
-/// Default number of moves that an operation has in progress. Each loads a snapshot, which takes processor time and bandwidth.
+/// Default number of concurrent moves per operation. Each loads a snapshot, which takes CPU time and bandwidth.
 pub(crate) const PARALLEL_DEFAULT: u8 = 4;
 pub(crate) const PARALLEL_MAX: u8 = 32;
 
-/// Planner of moves that fit together.
+/// Planner of several moves, which accounts for the resources of those already planned.
 pub(crate) struct Planner<'v> {
     view: &'v View,
     inventory: Inventory,
@@ -41,7 +41,7 @@ pub(crate) struct Planner<'v> {
 pub(crate) enum Target {
     /// Any node; in a zone without another replica of the shard if possible.
     Anywhere,
-    /// Any node with which the shard stays in as many zones.
+    /// Any node that doesn't reduce the number of the shard's zones.
     KeepingZones,
     Node(NodeId),
 }
@@ -81,7 +81,7 @@ impl<'v> Planner<'v> {
         if let Target::Node(to) = target {
             excluded.extend(view.nodes.iter().map(|node| node.id).filter(|node| *node != to));
         }
-        // A shard that sleeps must be able to wake there.
+        // The target must have enough memory to wake a sleeping shard.
         let small = view
             .nodes
             .iter()
@@ -104,7 +104,7 @@ impl<'v> Planner<'v> {
 }
 
 impl Move<'_> {
-    /// Returns the writes that begin the move, for a change of this view. `because` is the reason to leave, such as `data-1 is drained`.
+    /// Returns the writes that begin the move, valid only for this view's generation. `because`: the reason, such as `data-1 is drained`.
     pub(crate) fn begin(self, view: &View, because: &str) -> [Write; 3] {
         let Self { shard, from, to } = self;
         let message = format!("moves from {} to {}: {because}", data_node(from), data_node(to.node));

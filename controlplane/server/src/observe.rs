@@ -111,7 +111,7 @@ pub(crate) async fn observe(
     }
 }
 
-/// Whether the last answer of the log is still true because the shard sleeps in its epoch. If so, the answer counts as from `now`.
+/// Whether the last poll result still holds, because the shard is asleep in that epoch. If so, refreshes its time to `now`.
 fn confirm_asleep(streams: &mut BTreeMap<StreamId, StreamSeen>, world: &World, shard: &Shard, now: WallTime) -> bool {
     let Some(seen) = streams.get_mut(&shard.stream).filter(|seen| seen.released) else {
         return false;

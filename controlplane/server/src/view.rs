@@ -186,7 +186,7 @@ impl View {
         of_shard.or_else(of_cluster).map(|refusal| refusal.reason.as_str())
     }
 
-    /// Returns the replicas that a change of a cluster has to reach. A retired one counts while its node runs, which it may never do again.
+    /// Returns the replicas that a cluster change must reach. A retired one counts only while its node is up, since that may never return.
     pub(crate) fn awaited_replicas(&self, cluster: ClusterId) -> impl Iterator<Item = &Replica> {
         self.answering_for(cluster)
             .filter(|replica| replica.state == ReplicaState::Wanted || self.is_alive(replica.node))

@@ -1,7 +1,7 @@
-//! State machine for the life of a replica.
-//! Guarantees that a replica shows data or takes an epoch only after its image has caught up with the log, and that a damaged image never
-//! does. An event that doesn't fit the phase leaves it unchanged. Only decides: the data node reports what has happened, and carries out
-//! the [`Actions`]. Leaves to [`Status`] what a phase means for requests and reports.
+//! Lifecycle state machine of a replica.
+//! Guarantees that a replica serves data or takes an epoch only after its image has caught up with the log, and never with a damaged image.
+//! Ignores events that don't apply to the phase. Has no side effects: the data node reports events and carries out the [`Actions`]. Leaves
+//! to [`Status`] what a phase means for requests and reports.
 //!
 //! ```text
 //!   Asleep ──▶ Loading ──▶ CatchingUp ──▶ Following ◀──▶ TakingOver ──▶ Owning ──▶ CatchingUp, or Loading without the image
@@ -22,16 +22,16 @@ use tenure_types::{BootTime, LeaseLength};
 pub use self::status::{Admit, Choice, Facts, Keys, Kind, Request, Status, Unavailable};
 use crate::{Standing, Validity};
 
-/// Maximum wait of requests for one step of an owner change, in leases. A wait-out is slightly longer than one.
+/// Timeout of requests for each step of an owner change, in leases. A wait-out takes slightly more than one lease.
 const LEASES_MAX: u32 = 2;
 
-/// Maximum wait for a replica that wakes and makes no progress.
+/// Timeout of requests while a waking replica makes no progress.
 const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum wait for a replica that lacks the memory to wake. Enough for a move, and less than the default timeout of client libraries.
+/// Timeout of requests while the node lacks the memory to wake. Long enough for a move, and below the default of client libraries.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Phase of a replica, and the time for which its requests wait for an owner.
+/// Phase of a replica, and the deadline of requests that wait for an owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Life {
     phase: Phase,
@@ -39,20 +39,20 @@ pub struct Life {
     waits_until: BootTime,
 }
 
-/// Phase in the life of a replica.
+/// Lifecycle phase of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// The cluster is idle, and the replica has no data. Ends when it is wanted.
+    /// The cluster is idle, and the replica has no data. Ends with [`Event::Wanted`].
     Asleep(Sleep),
-    /// The replica is between service and sleep, in either direction. Followed by `Asleep` or `Awake`.
+    /// The replica is waking up or falling asleep. Followed by `Asleep` or `Awake`.
     Waking(Step, Wake),
     /// The replica loads, follows or owns its shard.
     Awake(Step),
-    /// The replica is a child in a resharding, and reads its parents. Followed by [`Step::Following`].
+    /// The replica is a child in a resharding, and replays its parents. Followed by [`Step::Following`].
     Inheriting(Distance),
-    /// The stream has ended with a seal, or the replica is retired. It has no data. Final, unless the log loses the seal.
+    /// The stream is sealed, or the replica is retired. It has no data. Final, unless the log loses the seal.
     Sealed,
-    /// The replica can't go on by itself.
+    /// The replica has failed, and can't recover by itself.
     Stopped(Why),
 }
 
@@ -61,7 +61,7 @@ pub enum Phase {
 pub enum Step {
     /// The image is empty, and the replica looks for a snapshot.
     Loading(Option<Obstacle>),
-    /// The image holds a part of the stream. It is hidden until it has reached the tail of the log.
+    /// The image holds a prefix of the stream. Clients can't read it until it has reached the tail of the log.
     CatchingUp,
     /// The replica applies the records of the owner, and answers reads unless it is stale.
     Following(Follower),
@@ -71,66 +71,66 @@ pub enum Step {
     Owning,
 }
 
-/// Passing condition that keeps a replica from loading.
+/// Temporary reason why a replica can't load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Obstacle {
-    /// Other clusters hold the memory of the node.
+    /// The node has no free memory, because other clusters are awake.
     NoRoom,
-    /// The object store returns no usable snapshot, and may have one.
+    /// The object store returns no usable snapshot, although one may exist.
     NoSnapshot,
-    /// The log has trimmed records that no snapshot has. Ends with a newer snapshot.
+    /// The log has trimmed records that no snapshot covers. Ends with a newer snapshot.
     Stranded,
     /// The newest snapshot has a newer engine version.
     NewerSnapshot,
 }
 
-/// Replica that follows.
+/// State of a replica that follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Follower {
-    /// Time at which it had caught up.
+    /// Time at which it caught up.
     pub since: BootTime,
-    /// Whether it has inherited its data, so that clients wait for the first owner.
+    /// Whether it is a child that has just inherited its data. Clients are then waiting for its first owner.
     pub is_heir: bool,
 }
 
-/// Certainty that a cluster sleeps.
+/// Degree of certainty that a cluster is asleep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sleep {
     /// The replica has just started in a cluster that can sleep. It polls the log to find out.
     Possible,
-    /// An earlier replica on this node was asleep. The log is polled until it confirms that.
+    /// The previous replica on this node was asleep. The log is polled until it confirms that.
     Presumed(Clients),
-    /// The log has shown a released epoch that nobody wants. It isn't polled any more.
+    /// The log has shown a released epoch, and the cluster is idle. Polling is off.
     Confirmed(Clients),
 }
 
-/// State of the shard of a replica that wakes.
+/// State of the shard while a replica wakes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Wake {
-    /// The shard has no primary. Clients stay connected, and their requests wait while there is progress. The time is that at which the
+    /// The shard has no primary. Clients stay connected, and their requests wait while loading makes progress. Holds the time at which the
     /// replica last began to load or to catch up.
     Unowned(Clients, BootTime),
-    /// Another replica serves already, while this one still loads.
+    /// Another replica is already the primary, and this one is still loading.
     Behind,
 }
 
-/// Kinds of clients that have come to a replica since its shard last had a primary.
+/// Kind of clients that have connected to a replica since its shard last had a primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Clients {
-    /// No client has come by the URL.
+    /// No client has connected through the URL.
     Direct,
-    /// A client has come by the URL. The replica takes the shard before the others, because such clients follow no redirection.
+    /// A client has connected through the URL. Such clients follow no redirects, so this replica has priority for the takeover.
     Forwarded,
 }
 
-/// Distance of a child from its parents.
+/// Lag of a child behind its parents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Distance {
     /// The child loads a parent, or lags behind one.
     Far,
-    /// The child is close behind all parents, so requests may wait for it.
+    /// The child has nearly caught up with all parents, so requests may wait for it.
     Close,
-    /// The child has the seals of all parents, and catches up with its own stream.
+    /// The child has applied the seals of all parents, and catches up with its own stream.
     Arrived,
 }
 
@@ -139,46 +139,46 @@ pub enum Distance {
 pub enum Why {
     /// The next record has a newer engine version. The replica can sleep, but needs an upgrade of the node to serve.
     Outdated,
-    /// The log no longer has the stream. The node has missed a resharding or a deletion, and the next layout ends the replica.
+    /// The stream was deleted: the node has missed a resharding or a deletion. The next layout ends the replica.
     Deleted,
     /// The settings of the node don't fit the shard or the log. Ends with a restart.
     Misconfigured,
-    /// The image doesn't match the stream, or was changed half-way. Ends with a restart.
+    /// The image doesn't match the stream, or a change was only partly applied. Ends with a restart.
     Damaged,
 }
 
-/// Event in the life of a replica.
+/// Input of the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
-    /// An owner is about to come or go: a request has met a replica that sleeps, the owner stops executing, or a parent is sealed.
+    /// An owner change is imminent: a request has reached a sleeping replica, the owner stops executing, or a parent is sealed.
     ChangeExpected,
-    /// The node knows that the shard slept until now.
+    /// The replica was restarted from dormancy, so its shard is known to have been asleep.
     Resumed,
     /// The owner has found the cluster idle, and will release its epoch.
     Idle(Clients),
-    /// The log shows a released epoch that nobody wants.
+    /// The log shows a released epoch, and the cluster is idle.
     Unwanted(Clients),
-    /// A client of the URL has come.
+    /// A client has connected through the URL.
     Forwarded,
-    /// The data is needed, here or at another replica.
+    /// This replica or another one needs the data.
     Wanted,
     /// The node has reserved the memory of the replica.
     GotRoom,
-    /// An attempt to load has failed. `None`: the next one is likely to succeed.
+    /// An attempt to load has failed. `None`: a retry is likely to succeed.
     Obstructed(Option<Obstacle>),
     /// The replica has loaded more bytes.
     Progressed,
     /// A child loads a parent, or lags behind one.
     FarFromParents,
-    /// A child is close behind all of its parents.
+    /// A child has nearly caught up with all of its parents.
     CloseToParents,
     /// The image has its initial data.
     Loaded,
-    /// The image holds everything that the log had when it began to catch up.
+    /// The image has reached the tail that the log had when the catch-up began.
     CaughtUp,
     /// The replica sends a fence.
     Fencing,
-    /// The fence was refused, or has no answer.
+    /// The fence was refused, or its outcome is unknown.
     NotGranted,
     /// The log has granted an epoch.
     Granted,
@@ -186,34 +186,33 @@ pub enum Event {
     Serving,
     /// Another node owns the shard, and is in contact with the log.
     ServedElsewhere,
-    /// The image has to be compared with the log again: its epoch has ended, or the log has lost records.
+    /// The image must be checked against the log again: its epoch has ended, or the log has lost records.
     Doubted,
     /// The image was replaced by an empty one.
     Discarded,
-    /// The stream has a seal, or the layout has retired the replica.
+    /// The stream is sealed, or the layout has retired the replica.
     Sealed,
-    /// The replica can't go on.
+    /// The replica has failed.
     Stopped(Why),
 }
 
-/// Work for the data node after an event.
+/// Side effects that the data node carries out after an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Actions {
     /// Report the new phase, and wake the tasks that depend on it.
     pub report: bool,
     /// End the tickets, watches, caches and blocked requests of the old role, and drop the pipeline of an owner.
     pub end_role: bool,
-    /// Send away the clients that know no redirections, because the replica is no longer the primary.
+    /// Disconnect the clients that can't follow redirects, because the replica is no longer the primary.
     pub demote: bool,
     /// Update the streams that the worker polls, and poll them at once.
     pub poll: bool,
-    /// Let the cache of scripts follow the image again. It outlasts sleep.
+    /// Sync the script cache with the image again. The cache survives sleep.
     pub resume_scripts: bool,
 }
 
 impl Life {
-    /// Creates the life of a replica that has read nothing yet. Requests wait from the start, because the shard soon has an owner, here or
-    /// elsewhere.
+    /// Creates the state of a new replica. Requests wait from the start, because the shard will soon have an owner, here or elsewhere.
     pub fn new(can_sleep: bool, lease: LeaseLength, now: BootTime) -> Self {
         let phase = match can_sleep {
             true => Phase::Asleep(Sleep::Possible),
@@ -228,7 +227,7 @@ impl Life {
         self.phase
     }
 
-    /// Returns the time until which requests wait for an owner if there is none, or `None` if that has passed.
+    /// Returns the deadline of requests that wait for an owner, or `None` if it has passed.
     pub fn waits_until(self, now: BootTime) -> Option<BootTime> {
         Some(self.waits_until).filter(|until| now < *until)
     }
@@ -240,11 +239,11 @@ impl Life {
         let stops_owning = before.owns() && !phase.owns();
         let restarts_wait = match (phase, event) {
             (_, Event::Wanted | Event::CaughtUp) => phase != before,
-            // Only progress counts, so that the attempts of a replica that can't wake hold no request for ever.
+            // Only progress restarts the timeout. Otherwise the retries of a replica that can't wake would block requests for ever.
             (Phase::Waking(_, Wake::Unowned(..)), _) => {
                 matches!(event, Event::Idle(_) | Event::Progressed) || phase.lacks_room() != before.lacks_room()
             }
-            // A log that reports a status but commits no fence must not prolong the wait with each attempt.
+            // Retries must not extend the timeout: the log may answer polls but commit no fence.
             (_, Event::Fencing) => self.waits_until(now).is_none(),
             (_, Event::ChangeExpected | Event::Granted) => true,
             _ => stops_owning,
@@ -290,7 +289,7 @@ impl Phase {
             (Self::Sealed, Event::Doubted) => Self::Awake(LOADING),
             (Self::Sealed, _) => self,
 
-            // An owner has to release its epoch first. A replica that has failed to load keeps trying, and reporting that.
+            // An owner must release its epoch first. A replica that failed to load stays awake, to retry and to report the failure.
             (_, Event::Unwanted(clients)) if self.may_sleep() => Self::Asleep(Sleep::Confirmed(with(clients))),
             (Self::Stopped(Why::Outdated), _) => self,
             (Self::Asleep(Sleep::Possible), Event::Resumed) => Self::Asleep(Sleep::Presumed(Clients::Direct)),
@@ -313,7 +312,7 @@ impl Phase {
             (Self::Inheriting(_), Event::Doubted | Event::Discarded) => Self::Inheriting(Distance::Far),
             (_, Event::FarFromParents) if !self.has_data() => Self::Inheriting(Distance::Far),
             (_, Event::CloseToParents) if !self.has_data() => Self::Inheriting(Distance::Close),
-            // The child has got a snapshot of its own, or the layout no longer has its parents.
+            // The child now has its own snapshot, or its parents are no longer in the layout.
             (Self::Inheriting(_), Event::Loaded | Event::Obstructed(_)) => Self::Awake(LOADING.after(event, now)),
             (Self::Inheriting(_), _) => self,
 
@@ -327,7 +326,7 @@ impl Phase {
         }
     }
 
-    /// Returns the state that determines which commands run. `lease`: that of an owner.
+    /// Returns the standing, which determines the commands that run. `lease`: the state of the lease, if the replica is the owner.
     #[inline]
     pub fn standing(self, lease: Option<Validity>) -> Standing {
         match self {
@@ -357,7 +356,7 @@ impl Phase {
         }
     }
 
-    /// Whether the replica owns an epoch, whatever its lease.
+    /// Whether the replica owns an epoch, with or without a valid lease.
     pub fn owns(self) -> bool {
         self.step() == Some(Step::Owning)
     }
@@ -367,7 +366,7 @@ impl Phase {
         matches!(self.step(), Some(Step::TakingOver(_)))
     }
 
-    /// Returns the replica if it follows.
+    /// Returns the follower state, if the replica follows.
     pub fn follower(self) -> Option<Follower> {
         match self.step()? {
             Step::Following(follower) | Step::TakingOver(follower) => Some(follower),
@@ -375,17 +374,17 @@ impl Phase {
         }
     }
 
-    /// Whether the image holds the stream up to its position, visible or not.
+    /// Whether the image holds the stream up to its position, even if clients can't read it yet.
     pub fn has_data(self) -> bool {
         self.is_catching_up() || self.follower().is_some() || self.owns()
     }
 
-    /// Whether the image is hidden until it has reached the tail of the log.
+    /// Whether the image is loaded, but hidden from clients until it reaches the tail of the log.
     pub fn is_catching_up(self) -> bool {
         self == Self::Inheriting(Distance::Arrived) || self.step() == Some(Step::CatchingUp)
     }
 
-    /// Returns the reason why the replica has no data, if it has tried to load them.
+    /// Returns the reason why the last attempt to load failed, if any.
     pub fn obstacle(self) -> Option<Obstacle> {
         match self.step()? {
             Step::Loading(obstacle) => obstacle,
@@ -403,7 +402,7 @@ impl Phase {
         matches!(self, Self::Asleep(_))
     }
 
-    /// Whether the replica falls asleep if nobody wants its shard.
+    /// Whether the replica falls asleep once the epoch is released and the cluster is idle.
     pub fn may_sleep(self) -> bool {
         match self {
             Self::Asleep(_) | Self::Stopped(Why::Outdated) => true,
@@ -412,12 +411,12 @@ impl Phase {
         }
     }
 
-    /// Whether the shard has no primary because of sleep: from the release until it has one again.
+    /// Whether the shard has no primary because of sleep: from the release of the epoch until the next primary serves.
     pub fn is_resting(self) -> bool {
         self.clients().is_some()
     }
 
-    /// Returns the clients of a replica that [rests](Self::is_resting).
+    /// Returns the kind of clients, if the replica is [resting](Self::is_resting).
     pub fn clients(self) -> Option<Clients> {
         match self {
             Self::Asleep(Sleep::Presumed(clients) | Sleep::Confirmed(clients))
@@ -431,12 +430,12 @@ impl Phase {
         }
     }
 
-    /// Whether the log is polled for the owners of the cluster's shards.
+    /// Whether polling is on. Polls tell the replica who owns the shards of its cluster.
     pub fn polls(self) -> bool {
         !matches!(self, Self::Asleep(Sleep::Confirmed(_)))
     }
 
-    /// Whether the replica is a child that can serve within a moment after the seals.
+    /// Whether the replica is a child that can serve right after the seals.
     fn is_close(self) -> bool {
         matches!(self, Self::Inheriting(Distance::Close | Distance::Arrived))
     }
@@ -464,10 +463,10 @@ impl Step {
 }
 
 impl Wake {
-    /// Returns `None` if the replica is no longer waking. `step`: its step after the event.
+    /// Returns the next state, or `None` if the replica is no longer waking. `step`: the step after the event.
     fn after(self, event: Event, step: Step, now: BootTime) -> Option<Self> {
         match (self, event, step) {
-            // Requests get the reason, because this takes longer than any client waits.
+            // These obstacles outlast any client timeout, so requests fail at once with the reason.
             (_, _, Step::Loading(Some(Obstacle::Stranded | Obstacle::NewerSnapshot))) => None,
             (_, Event::Serving, Step::Owning) => None,
             (Self::Behind, _, _) | (_, Event::ServedElsewhere, _) if step != Step::Owning => {

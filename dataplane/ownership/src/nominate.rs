@@ -25,13 +25,13 @@ pub struct Candidate {
     pub rank: u32,
     /// Whether the layout prefers this replica as the owner.
     pub is_first_choice: bool,
-    /// Whether the owner was told to hand the current epoch over to the first choice.
+    /// Whether the owner was ordered to hand the current epoch over to the first choice.
     pub is_given_up: bool,
     /// Whether another replica has an older engine version, and could no longer follow once this one has written.
     pub outdates_others: bool,
-    /// Time since the replica was created, or since it follows with inherited data.
+    /// Time since the replica was created. For a child in a resharding: since it caught up.
     pub uptime: Duration,
-    /// Whether it has inherited its data from sealed shards, so that clients are waiting for the first owner.
+    /// Whether it is a child that has just inherited its data. Clients are then waiting for its first owner.
     pub is_heir: bool,
     /// Lease length of the epochs that it requests.
     pub lease: LeaseLength,
@@ -73,7 +73,7 @@ pub fn decide(candidate: &Candidate, status: &StreamStatus) -> Decision {
         if current.released {
             return Decision::FollowFor(left);
         }
-        // From L + L/6 on, the control plane may have fenced for this replica, which learns that only by asking.
+        // After L + L/6 the control plane may fence on behalf of this replica, so poll again by then.
         let until_fenced = (current.lease.as_duration() + step(current.lease)).saturating_sub(status.last_request_age);
         return Decision::FollowFor(left.min(until_fenced + step(current.lease) / CHECKS_PER_STEP));
     }
@@ -87,8 +87,8 @@ pub fn decide(candidate: &Candidate, status: &StreamStatus) -> Decision {
     })
 }
 
-/// Decides for a stream that never had an owner. The first choice starts it. The others wait for a long time, because the first
-/// choice may start later than they do. In a resharding all replicas were ready, so they wait as after a release.
+/// Decides for a stream that never had an owner. The first choice takes it at once. The others wait long, because the first choice may
+/// start late. The replicas of a child shard are known to be ready, so they wait only for their rank.
 fn first(candidate: &Candidate, age: Duration) -> Decision {
     let delay = if candidate.is_first_choice {
         Duration::ZERO
@@ -123,16 +123,16 @@ fn own(candidate: &Candidate, current: &Ownership) -> Decision {
 /// Returns the time for which the owner must have been silent.
 fn silence_required(candidate: &Candidate, current: &Ownership) -> Duration {
     let step = step(current.lease);
-    // An owner that has released its epoch wants a successor, so only replicas of a lower rank go first. If it has named one, the others
-    // leave it a whole lease to catch up. An earlier incarnation of this node counts like any other owner.
+    // After a release, only the rank delays a takeover. In a handover, the other replicas give the target one lease to catch up. An earlier
+    // incarnation of this node counts like any other owner.
     let is_for_another = candidate.is_given_up && !candidate.is_first_choice;
     let delay = match (current.released, is_for_another) {
         (true, false) => Duration::ZERO,
         (true, true) => current.lease.as_duration(),
         (false, _) => current.lease.as_duration() + step * 2,
     };
-    // Replicas with an older engine version go first for a whole lease, because they couldn't follow this one. Whoever handed the shard
-    // to this replica has already checked that.
+    // Replicas with an older engine version get a head start of one lease, because they couldn't follow this one. A handover to this
+    // replica has already checked the versions.
     let is_for_itself = candidate.is_given_up && candidate.is_first_choice;
     let courtesy = if candidate.outdates_others && !is_for_itself {
         current.lease.as_duration()

@@ -22,7 +22,7 @@ pub enum Standing {
     Broken,
     /// The slots of the shard have passed to new shards. The replica has no data, and redirects its clients.
     Sealed,
-    /// The cluster is idle. The replica has no data, and commands on data wait until it has loaded that again.
+    /// The cluster is idle, and the replica has no data. Commands on data wait until it has reloaded.
     Asleep,
 }
 

@@ -1,5 +1,5 @@
 //! Entrances of the replicas of this node, at which the gateway and the shared port offer their clients.
-//! Guarantees that no client is lost while its replica is dormant or becomes so: the offer has the replica started, and waits for it.
+//! Guarantees that no client is lost while its replica is dormant or becomes dormant: an offer starts the replica, and waits for it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -48,11 +48,11 @@ impl Entrances {
         self.lock().contains_key(&stream)
     }
 
-    /// Offers a client to a replica. Returns the way for its socket, or `None` if it is not accepted.
+    /// Offers a client to a replica. Returns the channel for its socket, or `None` if it is refused.
     pub(crate) async fn offer(&self, offer: Offer) -> Option<Reply<Handed>> {
         let (mut state, needed) = self.lock().get(&offer.stream)?.clone();
         loop {
-            // While the state is borrowed, so that no request to start outlasts the start.
+            // Notify while the state is borrowed, so that no stale start request remains after a start.
             let running = state.borrow_and_update().clone().ok_or_else(|| needed.notify_one());
             match running {
                 Ok(running) => match running.link.tenant.offer(offer).await {

@@ -26,7 +26,7 @@ struct All {
     running: BTreeMap<StreamId, ReplicaReport>,
     /// Streams of the replicas whose workers don't answer.
     stuck: BTreeSet<StreamId>,
-    /// Replicas without a worker. A report in `running` goes first.
+    /// Reports of dormant replicas. A report in `running` takes precedence.
     dormant: BTreeMap<StreamId, ReplicaReport>,
     /// Streams that have left `running`, or changed in `dormant`, since the last [`Reports::take_news`].
     changed: BTreeSet<StreamId>,
@@ -60,7 +60,7 @@ impl Reports {
         running.is_some_and(|report| report.standing == Standing::Primary && !all.stuck.contains(&stream))
     }
 
-    /// Sets the report of a replica that is about to lose its worker, unless it was removed meanwhile.
+    /// Sets the report of a replica that is becoming dormant, unless it was removed meanwhile.
     pub(crate) fn put_dormant_if_hosted(&self, report: ReplicaReport) {
         let hosted = self.hosted.borrow();
         if hosted.contains_key(&report.stream) {
@@ -68,7 +68,7 @@ impl Reports {
         }
     }
 
-    /// Sets the report of a replica that has no worker.
+    /// Sets the report of a dormant replica.
     pub(crate) fn put_dormant(&self, report: ReplicaReport) {
         self.change_dormant(report.stream, |_| Some(report));
     }

@@ -1,6 +1,6 @@
-//! Room of a node: the memory that it offers to replicas, and which of them hold their reservation now.
-//! Guarantees that a replica wakes only if its reservation fits beside those of all that are awake. That is always so unless the control
-//! plane has overcommitted the node. Leaves to the control plane to move a replica that doesn't fit.
+//! Memory reservations of the replicas on a node.
+//! Guarantees that a replica wakes only if its reservation fits beside those of all awake replicas. It always fits unless the control plane
+//! has overcommitted the node. Leaves to the control plane to move a replica that doesn't fit.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -27,7 +27,7 @@ impl Room {
         Self { bytes, reservations }
     }
 
-    /// Sets the reservation of a replica. `is_held` counts only for a new one.
+    /// Sets the reservation of a replica. An existing one keeps its `is_held`.
     pub(crate) fn set(&self, stream: StreamId, wanted: Reservation) {
         self.lock().entry(stream).or_insert(wanted).bytes = wanted.bytes;
     }

@@ -165,7 +165,7 @@ pub(crate) struct Budget {
     pub(crate) quotas: Arc<TenantQuotas>,
     /// Permits to load a snapshot.
     pub(crate) loads: Semaphore,
-    /// Permit to check a snapshot before sleep. Separate, so that no shard that wakes waits for those that fall asleep.
+    /// Permit to check a snapshot before sleep. Separate, so that waking shards never wait for these checks.
     pub(crate) rehearsals: Semaphore,
     /// Permits to send a change of users to the control plane.
     pub(crate) user_changes: Semaphore,

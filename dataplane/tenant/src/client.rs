@@ -43,7 +43,7 @@ pub(crate) struct Client {
     pub(crate) endpoint: Cell<Endpoint>,
     /// Set if it came by a stable address of its cluster.
     pub(crate) via: OnceCell<Box<Via>>,
-    /// Its part in a planned change.
+    /// State in a planned change.
     pub(crate) departure: Cell<Departure>,
     pub(crate) since: BootTime,
     /// Time of its latest requests.
@@ -139,11 +139,10 @@ pub(crate) struct ClientInfo {
 /// Reason why the server closes a connection, ordered by ascending priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(crate) enum End {
-    /// The client must connect again before a planned change. It is served until all of its requests are answered, or one of them blocks.
+    /// The client must reconnect before a planned change. It is served until all of its requests are answered, or one of them blocks.
     #[error("the client must connect again")]
     Leaving,
-    /// The planned change can wait no longer. No further request reaches the data. Followed by `SentAway` at once, or when an open
-    /// transaction has failed.
+    /// The drain has timed out. No further request accesses data. Followed by `SentAway`, at once or after an open transaction has failed.
     #[error("the client must end its transaction")]
     Aborting,
     /// The replica stops, or the client came by the stable address of its cluster, which now leads elsewhere. No further request runs.

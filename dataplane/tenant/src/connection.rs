@@ -260,7 +260,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Goes on with the replica that has taken over the address. A script or an export first fails at the one where it began.
+    /// Switches to the successor at this address. A running script or export first fails on the old replica.
     fn follow_succession(&mut self) {
         while let Some(next) = self.replica.successor()
             && self.session.script.is_none()
@@ -608,8 +608,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    /// Whether the replies to a client that is leaving wait until all of its requests are answered. Each reply makes a busy client send
-    /// more, so it would never be between two requests, and one of its pipelines would be cut.
+    /// Whether the replies to a draining client are held until all of its requests are answered. Each reply makes a busy client send more,
+    /// so it would never be between two requests, and closing it would cut a pipeline.
     fn delays_replies(&self) -> bool {
         let has_requests = || {
             let is_unfinished = self.has_input() || self.output.first_ticket().is_some();
@@ -638,7 +638,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         session.blocked().is_some() || session.script.is_some() || session.deferred.is_some()
     }
 
-    /// Whether the client has no request that an end of the connection would cut. One that is blocked on keys has had no effect yet.
+    /// Whether closing the connection now would cut no request. A request that is blocked on keys has had no effect yet.
     fn is_between_requests(&self) -> bool {
         let is_idle = self.stop == Stop::Drained && !self.has_input();
         let awaits_keys = self.session.blocked().is_some_and(|request| request.has_keys());
@@ -775,7 +775,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
                     add(&self.replica.counters.evicted_clients, 1);
                     self.send_last_error(cx, EVICTED);
                 } else if matches!(ended, Ended::UsersUnconfirmed) && self.handled_end.is_none() {
-                    // One that is sent away gets no error, so that it connects again by itself.
+                    // A draining client gets no error, so that it reconnects by itself.
                     self.send_last_error(cx, UNCONFIRMED);
                 }
                 self.shut_down(cx);

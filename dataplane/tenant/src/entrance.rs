@@ -50,7 +50,7 @@ impl Entrances {
         Entrance { offers, stream, all }
     }
 
-    /// Offers a client to a replica. Returns the way for its socket, or `None` if it is not accepted.
+    /// Offers a client to a replica. Returns the channel for its socket, or `None` if it is refused.
     pub(crate) async fn offer(&self, offer: Offer) -> Option<Reply<Handed>> {
         let (offers, (accepted, answer)) = (self.lock().get(&offer.stream)?.clone(), oneshot::channel());
         offers.send(Box::new(Offered { offer, accepted })).await.ok()?;

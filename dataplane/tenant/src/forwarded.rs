@@ -24,7 +24,7 @@ pub const ACCEPTED: u8 = 0x06;
 /// Heartbeat of a node that goes on forwarding.
 pub const ALIVE: u8 = b'A';
 
-/// The same, with the request for [`ALIVE`] as an answer. Nothing else shows that a replica which sleeps or follows is frozen.
+/// Heartbeat that requests [`ALIVE`] as a reply. The only way to detect that a sleeping or following replica is frozen.
 pub const ASKING: u8 = b'Q';
 
 /// Heartbeat of a node that stops or is drained. The replica sends the clients behind it away.
@@ -36,7 +36,7 @@ pub const MOVING: u8 = b'M';
 /// Interval between heartbeats.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Maximum time until a client that is leaving is closed, also within a transaction. MOVING names it.
+/// Timeout after which a draining client is closed, even within a transaction. Sent in MOVING.
 pub const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads the header, if the connection begins with one. Waits for the first bytes. They contain all of a header, because the sender

@@ -50,7 +50,7 @@ pub(crate) struct Frontend {
     pub(crate) access_digest: Cell<u64>,
     /// Notified when a client waits for the lease on the users.
     pub(crate) awaits_users: Notify,
-    /// Number of times that the address has lost its shard. Wraps to 1.
+    /// Number of seals at this address. Wraps to 1.
     pub(crate) seals: Cell<u8>,
     watches: Rc<RefCell<Watches>>,
     pause: Pause,
@@ -111,7 +111,7 @@ impl Frontend {
         self.blocked.len() + self.pause.waiting_clients()
     }
 
-    /// Whether a client waits for something or is in the middle of it: keys, messages, a transaction, or the end of a pause.
+    /// Whether a client is blocked, subscribed, in a transaction or watching keys, or CLIENT PAUSE is active.
     pub(crate) fn has_open_work(&self) -> bool {
         let is_in_transaction = |client: &Rc<Client>| {
             let info = client.info.borrow();
@@ -159,12 +159,12 @@ impl Frontend {
     /// Notes that the replica is no longer the primary.
     pub(crate) fn note_demotion(&self) {
         self.end_forwarded();
-        // CLIENT UNPAUSE now reaches another node. The pause would return if this one became the primary again.
+        // CLIENT UNPAUSE now goes to another node. The pause would otherwise resume if this replica became the primary again.
         self.unpause();
     }
 
-    /// Notes that the replica has another role. Aborts transactions that watch a key, invalidates caches unless nobody could read in the
-    /// last role, and fails blocked requests.
+    /// Handles a role change: aborts transactions that watch a key, fails blocked requests, and invalidates client caches if the last role
+    /// served reads.
     pub(crate) fn note_role_change(&self) {
         self.watches.borrow().touch_all();
         if self.tracking.take_has_served() {
@@ -174,8 +174,8 @@ impl Frontend {
         self.acks.reset();
     }
 
-    /// Notes that the slots have passed to the shards of `cluster`, and redirects blocked requests there. Subscribers stay: they get their
-    /// messages through links, and their connections end the subscriptions of shard channels that have left.
+    /// Handles a seal: redirects blocked requests to the shards of `cluster`. Subscribers stay connected, and get their messages through
+    /// links. Their connections unsubscribe from shard channels whose slots have moved.
     pub(crate) fn note_seal(&self, cluster: &ClusterLayout) {
         self.seals.update(|count| count % (u8::MAX - 1) + 1);
         self.blocked.fail_all(|key| match key.map(key_slot) {
@@ -184,7 +184,7 @@ impl Frontend {
         });
     }
 
-    /// Closes the clients that rely on this address for the invalidations of keys that they read elsewhere.
+    /// Closes the clients that track in broadcast mode. They rely on this address to invalidate keys that they read elsewhere.
     pub(crate) fn end_broadcasts(&self) {
         let mode = |client: &Client| client.info.borrow().tracker.as_ref().map(|tracker| tracker.mode);
         self.end_clients(|client| mode(client) == Some(TrackingMode::Broadcast));

@@ -57,8 +57,8 @@ pub struct ClusterLayout {
     pub shards: Vec<ShardLayout>,
     /// Resharding in progress, which replaces all of `shards`.
     pub resharding: Option<Resharding>,
-    /// Replicas without data, grouped by their former shard, which may still exist. The n-th old shard has the `slots` of the n-th present
-    /// one, or none if there are fewer shards.
+    /// Retired replicas, grouped by their former shard, which may still exist. The n-th old shard maps to the n-th current shard and has
+    /// its `slots`, or no slots if there is no such shard.
     pub retired: Vec<ShardLayout>,
     /// Plugins that are attached to the cluster.
     pub plugins: Vec<PluginLayout>,
@@ -71,12 +71,12 @@ pub struct Resharding {
     pub children: Vec<ShardLayout>,
     /// Settings of the children.
     pub spec: ClusterSpec,
-    /// Whether the owner of the first parent has to seal it.
+    /// Whether the owner of the first parent is ordered to seal.
     pub is_sealing: bool,
 }
 
 impl Resharding {
-    /// Returns the number that the seals of this resharding have. No other one has it, since streams are never reused.
+    /// Returns the plan ID, which the seals of this resharding carry. It is unique, because stream IDs are never reused.
     pub(crate) fn plan(&self) -> u64 {
         self.children.first().map_or(0, |first| first.stream.to_bits())
     }
@@ -238,7 +238,7 @@ pub enum LayoutError {
 }
 
 impl ClusterLayout {
-    /// Whether a shard has more replicas than the tenant has asked for.
+    /// Whether a move is in progress: the shard has more replicas than configured.
     pub(crate) fn is_moving(&self, shard: &ShardLayout) -> bool {
         shard.replicas.len() > usize::from(self.spec.replicas) + 1
     }
@@ -258,7 +258,7 @@ impl ClusterLayout {
         self.shards.iter().find(|shard| shard.has(slot))
     }
 
-    /// Returns the shards that have a stream: the present ones, and the children of a resharding.
+    /// Returns the shards that have a stream: the current ones, and the children of a resharding.
     pub(crate) fn live_shards(&self) -> impl Iterator<Item = &ShardLayout> {
         let children = self.resharding.iter().flat_map(|resharding| &resharding.children);
         self.shards.iter().chain(children)
@@ -269,7 +269,7 @@ impl ClusterLayout {
         self.live_shards().chain(&self.retired)
     }
 
-    /// Returns the shard with this stream, whether it is present, new or retired.
+    /// Returns the shard with this stream: current, child or retired.
     pub fn shard(&self, stream: StreamId) -> Option<&ShardLayout> {
         self.all_shards().find(|shard| shard.stream == stream)
     }
@@ -286,7 +286,7 @@ impl ClusterLayout {
         shards.find_map(|shard| shard.replica_on(node))
     }
 
-    /// Returns the stream of another replica with the address of this one. In a resharding, a child may have that of an older replica.
+    /// Returns the stream of the replica that shares this one's address. In a resharding, a child may share it with an older replica.
     pub fn partner_of(&self, stream: StreamId, node: NodeId) -> Option<StreamId> {
         self.resharding.as_ref()?;
         let own = self.replica(stream, node).filter(|own| !own.shares_port)?;
@@ -302,7 +302,7 @@ impl ClusterLayout {
             .then(|| self.partner_of(stream, node))?
     }
 
-    /// Returns the time without use after which the replicas of a stream sleep. `None` if they stay awake, as all do in a resharding.
+    /// Returns the idle timeout of a stream's replicas. `None` if they never sleep, as during a resharding.
     pub fn sleeps_after(&self, stream: StreamId) -> Option<Duration> {
         let is_settled = || self.resharding.is_none() && self.shards.iter().any(|shard| shard.stream == stream);
         self.spec.sleep_after().filter(|_| is_settled())
@@ -324,7 +324,7 @@ impl ClusterLayout {
         spec.map_or(0, |spec| spec.reserved_bytes())
     }
 
-    /// Returns the layout as it is after the resharding in progress.
+    /// Returns the layout after the current resharding.
     pub fn resharded(&self) -> Option<Self> {
         let mut after = self.resharding.as_ref().map(|_| self.clone())?;
         let Resharding { children, spec, .. } = after.resharding.take()?;
@@ -430,9 +430,9 @@ impl ShardLayout {
         self.replicas.iter().find(|replica| replica.node == node)
     }
 
-    /// Returns the number of replicas that go before this node when the shard needs a new owner. The first choice goes first,
-    /// then the others in the order of the layout. Newer engine versions don't count, because they let older ones go first.
-    /// The node of the last owner goes last: the cause of its failure may make it fail again.
+    /// Returns the takeover rank of a node: the number of replicas ahead of it. The first choice is first, then the others in layout order.
+    /// Replicas with a newer engine version don't count, because they yield to older ones. The last owner is last, because it may fail
+    /// again for the same reason.
     pub(crate) fn rank_of(&self, node: NodeId, owner: Option<NodeId>, is_newer: impl Fn(NodeId) -> bool) -> u32 {
         let others = self.replicas.iter().map(|replica| replica.node);
         let others = others.filter(|other| *other != self.primary && Some(*other) != owner);

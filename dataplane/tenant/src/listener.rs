@@ -52,7 +52,7 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Port that serves a replica to clients. Runs in a [`tokio::task::LocalSet`].
 pub(crate) struct Listener {
     pub(crate) replica: Incumbent,
-    /// Port of its successor, which is served from the succession on.
+    /// Port of the successor, served once that takes over the address.
     pub(crate) next_port: Rc<Cell<Option<Port>>>,
     pub(crate) table: Rc<Table>,
     /// Shared by all replicas of a worker.

@@ -146,7 +146,7 @@ pub struct NewReplica {
     pub ended: Reply<Unused>,
 }
 
-/// End of a replica that sleeps and has no connection. The node starts it again when it is needed, and repeats the offers that it missed.
+/// Result of a replica that has become dormant. The node restarts it on demand, and repeats the offers that it missed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unused;
 

@@ -192,7 +192,7 @@ async fn keep_links<F: Future<Output = Infallible>>(
     }
 }
 
-/// Tells the other replicas that the cluster is in use. Those that miss it get the next message.
+/// Announces activity to the other replicas of the cluster. Not retried: a replica that misses it gets the next announcement.
 pub(crate) async fn tell_use(replica: &Replica) {
     let tell = async |peer: Peer| drop(peer.call(replica, IN_USE).await);
     futures::stream::iter(peers_in(replica, replica.cluster().live_shards()))
@@ -272,7 +272,7 @@ impl Peer {
         shard.replicas.iter().any(|replica| replica.address == self.address)
     }
 
-    /// Returns the last argument of the request for its messages. A retired replica gets those of the shard that it stands for.
+    /// Returns the last argument of the request for its messages. A retired replica gets those of the shard that its address maps to.
     fn relation(&self, own: &Replica) -> &'static [u8] {
         let cluster = own.cluster();
         let shard = match cluster.retired_on(own.stream(), own.config.node) {
@@ -286,7 +286,7 @@ impl Peer {
         }
     }
 
-    /// Whether this is a retired replica on a node that doesn't run. That is no fault: the node may have been drained for good.
+    /// Whether this is a retired replica on a node that is down. That is not a fault: the node may have been decommissioned.
     fn is_gone(&self, own: &Replica) -> bool {
         own.services.node.platform().is_silent(self.node) && !own.cluster().live_shards().any(|shard| self.is_in(shard))
     }

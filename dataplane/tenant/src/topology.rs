@@ -22,17 +22,17 @@ const FAST_POLLING_FOR: Duration = Duration::from_secs(5);
 /// Topology of a cluster, shared by its replicas on one worker.
 #[derive(Debug)]
 pub(crate) struct Topology {
-    /// Layout as received. Its primaries are the first choices.
+    /// Layout as received from the control plane, with the preferred primaries.
     desired: RefCell<Arc<ClusterLayout>>,
     /// Layout with the current primaries.
     layout: RefCell<Arc<ClusterLayout>>,
-    /// The same as it is after the resharding in progress.
+    /// Layout after the current resharding, with the current primaries.
     resharded: RefCell<Option<Arc<ClusterLayout>>>,
     /// Newest known epoch of each shard, and its owner. Without one, the first choice counts as the primary.
     owners: RefCell<BTreeMap<StreamId, (Epoch, NodeId)>>,
-    /// Shards that sleep, for which `owners` names another node than the log.
+    /// Sleeping shards whose entry in `owners` is a stand-in for an unreachable last owner.
     stand_ins: RefCell<BTreeSet<StreamId>>,
-    /// Epochs to be handed over, and the times at which the orders arrived.
+    /// Epochs to hand over, with the arrival times of the orders.
     handovers: RefCell<BTreeMap<StreamId, (Epoch, Instant)>>,
     was_settled: Cell<bool>,
     /// Notified when the layout is replaced.
@@ -62,8 +62,8 @@ impl Topology {
         Arc::clone(&self.layout.borrow())
     }
 
-    /// Returns the layout for the clients of a replica. In a resharding, children and sealed parents show the new shards. So no client
-    /// is ever sent from a child back to a parent.
+    /// Returns the layout for the clients of a replica. Children and sealed parents show the new shards, so a child never redirects a
+    /// client back to a parent.
     pub(crate) fn layout_for(&self, stream: StreamId, is_sealed: bool) -> Arc<ClusterLayout> {
         let is_in = |layout: &ClusterLayout| layout.shards.iter().any(|shard| shard.stream == stream);
         let (layout, resharded) = (self.layout.borrow(), self.resharded.borrow());
@@ -78,12 +78,12 @@ impl Topology {
         self.desired.borrow().shard(stream).map(read)
     }
 
-    /// Returns a receiver that is notified when the layout is replaced, or when an address loses its shard or gets another one.
+    /// Returns a receiver that is notified when the layout is replaced, a replica is sealed, or an address passes to a successor.
     pub(crate) fn layout_changes(&self) -> watch::Receiver<()> {
         self.layout_changed.subscribe()
     }
 
-    /// Whether this node has had the cluster while none of its replicas moved. If not, it may have the new copy of a move.
+    /// Whether this node has ever seen the cluster without a move in progress. If not, its replica may be the target of a move.
     pub(crate) fn was_settled(&self) -> bool {
         self.was_settled.get()
     }
@@ -114,7 +114,7 @@ impl Topology {
         let mut handovers = BTreeMap::new();
         for (stream, epoch) in given_up {
             let known = self.handovers.borrow().get(&stream).copied();
-            // A repeated order keeps its time.
+            // A repeated order keeps its arrival time.
             let since = known.filter(|(known, _)| *known == epoch).map(|(_, since)| since);
             handovers.insert(stream, (epoch, since.unwrap_or_else(Instant::now)));
         }
@@ -160,7 +160,7 @@ impl Topology {
             return false;
         }
         let known = self.layout_for(stream, false);
-        // Otherwise the layout is outdated, so the address of the owner is unknown.
+        // If the owner has no address, the layout is outdated.
         let Some(shard) = known.shard(stream).filter(|shard| shard.address_on(owner).is_some()) else {
             return false;
         };
@@ -171,7 +171,7 @@ impl Topology {
         is_newer
     }
 
-    /// Names a node as the primary of a shard that sleeps, until the log shows an owner.
+    /// Names a node as the primary of a sleeping shard, until the log shows an owner.
     pub(crate) fn stand_in(&self, stream: StreamId, node: NodeId) {
         let epoch = self.epoch_of(stream);
         self.owners.borrow_mut().insert(stream, (epoch, node));
@@ -179,7 +179,7 @@ impl Topology {
         self.show_owners();
     }
 
-    /// Whether the owner was recently told to hand its epoch over, and no newer epoch is known.
+    /// Whether a handover was ordered recently, and no newer epoch is known.
     pub(crate) fn is_in_handover(&self, stream: StreamId) -> bool {
         let known = self.epoch_of(stream);
         let handovers = self.handovers.borrow();
@@ -197,13 +197,13 @@ pub(crate) struct Moved {
 }
 
 impl Moved {
-    /// Returns the redirection for a slot, or `None` if nobody serves that.
+    /// Returns the redirect for a slot, or `None` if the slot is not served.
     pub(crate) fn of(slot: Slot, cluster: &ClusterLayout) -> Option<Self> {
         let address = cluster.shard_of(slot.get())?.primary_address()?;
         Some(Self { slot, address })
     }
 
-    /// Returns the error for a client, also if there is no redirection.
+    /// Returns the error for a client: MOVED, or CLUSTERDOWN without a redirect.
     pub(crate) fn text(moved: Option<Self>) -> String {
         moved.map_or_else(|| Unavailable::SlotNotServed.to_string(), |moved| moved.to_string())
     }

@@ -61,7 +61,7 @@ pub(super) struct Heir {
     rank: (bool, Option<WallTime>),
 }
 
-/// Port of a retired replica. Its tenant takes it only if it can have no other one.
+/// Port of a retired replica. Its tenant reuses it only as a last resort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct RetiredPort {
     tenant: TenantKey,
@@ -105,7 +105,7 @@ pub struct Allocation {
 impl Allocation {
     /// Returns the allocations of a cluster, given the memory that is allocated to each replica of a shard.
     pub fn of(world: &World, cluster: &Cluster, bytes_of: impl Fn(&Shard) -> u64) -> Vec<Self> {
-        // Shards that are being replaced don't make a node less fit for their children.
+        // Parents count for memory and ports, but not as members, when their children are placed.
         let replaced = world.stages_of(cluster.id).map(|(parents, _)| parents);
         let mut all = Vec::new();
         for shard in world.all_shards_of(cluster.id) {
@@ -342,7 +342,7 @@ impl NodeResources {
         resting.chain(self.retired_ports(request, true)).collect()
     }
 
-    /// Returns the ports of the tenant's retired replicas, the oldest first, if new ports for the request would exceed its quota or not.
+    /// Returns the ports of the tenant's retired replicas, oldest first, if `would_exceed` matches whether new ports exceed its quota.
     fn retired_ports(&self, request: &PlacementRequest, would_exceed: bool) -> Vec<u16> {
         // With two for the URLs.
         let needed = u64::from(request.shards) * request.members() as u64 + 2;

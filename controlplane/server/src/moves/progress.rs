@@ -1,4 +1,4 @@
-//! Reconciler that completes moves, and handovers that no failover operation looks after.
+//! Reconciler that completes moves, and handovers that belong to no failover operation.
 //! Guarantees that a replica is not removed while it is the primary or is about to become it.
 
 use tenure_control_model::{Change, NodePolicy, Replica, Shard, Standing, Write};
@@ -20,7 +20,7 @@ pub(crate) fn plan(view: &View) -> Vec<Change> {
     changes.map(|writes| Change { writes }).collect()
 }
 
-/// Whether the order to release an epoch was carried out, or would leave the shard without a primary.
+/// Whether a handover order is obsolete: it was carried out, the shard is asleep, or the target is down.
 fn is_order_over(view: &View, shard: &Shard) -> bool {
     shard.give_up.is_some_and(|ordered| {
         let is_over = view.owned(shard).is_some_and(|(epoch, _)| epoch > ordered);
@@ -28,7 +28,7 @@ fn is_order_over(view: &View, shard: &Shard) -> bool {
     })
 }
 
-/// Returns the state of the move from or to a replica, as a message. `None` if there is no such move.
+/// Returns the status message of the move from or to a replica. `None` if there is no such move.
 pub(crate) fn in_progress(view: &View, replica: &Replica) -> Option<String> {
     let (shard, new) = (
         view.shard(replica.shard)?,
@@ -37,7 +37,7 @@ pub(crate) fn in_progress(view: &View, replica: &Replica) -> Option<String> {
     Some(format!("{}: {}", view.path_of(shard), step(view, shard, new)?.0))
 }
 
-/// Returns what the move to a new replica waits for, and the writes of its next step.
+/// Returns the status message of the move to a new replica, and the writes of its next step.
 fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>)> {
     let (replaces, cluster) = (new.replaces?, view.cluster(shard.cluster)?);
     let old = view.members_of(shard.id).find(|old| old.node == replaces.node)?;
@@ -58,10 +58,10 @@ fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>
     }
     let standing = view.seen(shard, old.node).map(|seen| seen.standing);
     let is_useless = matches!(standing, Some(Standing::Broken | Standing::Outdated)) && owner != Some(old.node);
-    // Otherwise nothing is lost with the old replica, and the new one might never follow either.
+    // Don't wait if the shard has no owner or the old replica has failed: nothing is lost, and the new replica might never follow.
     if owner.is_some() && !is_useless {
         let waiting = not_started(view, cluster, new).or_else(|| not_following(view, new));
-        // A tenant's plugin must not hold a drain up for ever.
+        // A tenant's plugin must not block a drain for ever.
         let plugin = || not_loaded(view, cluster, new).filter(|_| since(new.since, view.now) < ROLLOUT_TIMEOUT);
         if let Some(waiting) = waiting.or_else(plugin).or_else(|| not_known(view, replaces.generation)) {
             return wait(waiting);
@@ -95,14 +95,14 @@ fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>
     Some((format!("{to} replaces {from}"), writes))
 }
 
-/// Waits until the nodes have a generation. One that doesn't know the new replica could not forward clients to it.
+/// Returns a status message while a node lacks this generation. Such a node can't forward clients to the new replica.
 fn not_known(view: &View, generation: u64) -> Option<String> {
     let behind = without_generation(view, generation)?;
     Some(format!("{} does not know the new replica yet", data_node(behind)))
 }
 
-/// Returns the writes that remove a replica which the one on `new` replaces. They include the row of the shard, so that they conflict
-/// with a concurrent order to hand over.
+/// Returns the writes that remove `old`, which the replica on `new` replaces. They include the shard's row, so that they conflict with a
+/// concurrent handover order.
 pub(crate) fn finish(view: &View, shard: &Shard, old: &Replica, new: NodeId) -> Vec<Write> {
     let mut next = shard.clone();
     if shard.preferred == old.node {
@@ -115,7 +115,7 @@ pub(crate) fn finish(view: &View, shard: &Shard, old: &Replica, new: NodeId) -> 
     vec![view.dismissal(old, view.now), Write::shard(next)]
 }
 
-/// Returns the writes that take back the moves to these replicas, except those for which it is too late.
+/// Returns the writes that abort the moves to these replicas. Skips a move if a handover is in progress, or its target is the owner.
 pub(crate) fn abort<'v>(view: &View, added: impl IntoIterator<Item = &'v Replica>, reason: &str) -> Vec<Write> {
     let (mut view, mut all) = (view.clone(), Vec::new());
     for (new, replaces) in added.into_iter().filter_map(|new| Some((new, new.replaces?))) {

@@ -31,7 +31,7 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
         let detail = format!("shard {name} is asleep, so it has no primary: any data command wakes it");
         return Err(ApiError::new(Code::NotAReplica, detail));
     }
-    // Otherwise a tenant could keep a node from being drained, by one failover after the other.
+    // Otherwise a tenant could block the drain of a node with back-to-back failovers.
     let mut added = view.members_of(shard.id).filter(|replica| replica.replaces.is_some());
     if added.any(|new| follows(view, shard, new.node)) {
         let detail = format!("a move of shard {name} is about to end: try again in a moment");

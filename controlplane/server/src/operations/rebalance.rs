@@ -84,7 +84,7 @@ struct Planned {
 }
 
 impl Rebalance {
-    /// Plans handovers to these nodes, of primaries that a failover has taken from their preferred nodes.
+    /// Plans handovers that return primaries to these preferred nodes after a failover.
     pub(crate) fn of_primaries(view: &View, to: &BTreeSet<NodeId>) -> Self {
         Self {
             moves: plan::displaced_primaries(view, to, PLANNED_MAX),
@@ -205,7 +205,7 @@ impl Planned {
     }
 }
 
-/// Returns the state of a move or a handover of the shard that has not ended, as a message.
+/// Returns the status message of the shard's move or handover in progress.
 fn busy(view: &View, shard: &Shard) -> Option<String> {
     let replicas = || view.replicas_of(shard.id);
     let moving = replicas().find_map(|replica| moves::in_progress(view, replica));

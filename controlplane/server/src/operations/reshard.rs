@@ -1,13 +1,13 @@
-//! Operation that replaces all shards of a cluster (the parents) by another number of new ones (the children), while it serves.
-//! Guarantees that the parents get the order to seal only when the rest needs no control plane, that nothing is cancelled after that, and
-//! that no parent is retired before all children have snapshots. The rules are those of `log-quorum/model/src/resharding`.
+//! Online resharding: replaces all shards of a cluster (the parents) by a different number of new ones (the children).
+//! Guarantees that the seal is ordered only when the nodes can finish without the control plane, and that nothing is cancelled after that.
+//! No parent is retired before all children have snapshots. `log-quorum/model/src/resharding` models these rules.
 //!
-//! 1. The request places the children, at the addresses of the parents where it can. The parents get new snapshots: the children's are made in
+//! 1. Place the children, at the addresses of the parents if possible. Snapshot the parents: the snapshots of the children are made
 //!    the same way, and old ones may be larger.
 //! 2. The children load and follow their parents.
-//! 3. When all are close behind, and all nodes have stored the plan, the parents get the order to seal. The nodes switch by themselves.
-//! 4. When every child has an owner, the children become the current shards. The snapshotter saves them, and the parents a last time.
-//! 5. The parents are retired, with the replicas whose addresses no child has. `reconcile/retired` deletes their streams, and later the rest.
+//! 3. When all children have caught up and all nodes have stored the plan, order the seal. The nodes switch by themselves.
+//! 4. When every child has an owner, make the children current. Snapshot them, and the parents a last time.
+//! 5. Retire the parents, and their replicas whose addresses no child took. `reconcile/retired` deletes the streams, and later the rows.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -36,7 +36,7 @@ const SAVE: &str = "save new shards";
 /// Highest number in the name of a shard. Names have four digits, so that they sort like their slots.
 const NUMBER_MAX: u16 = 9999;
 
-/// Returns the resharding to shards with these settings, in its first phase.
+/// Returns a new resharding in its first phase. `children`: the settings of the new shards.
 pub(super) fn begun(view: &View, cluster: ClusterId, children: ClusterSpec) -> Resharding {
     let from = next_begin(view, cluster, view.now);
     Resharding {
@@ -45,7 +45,7 @@ pub(super) fn begun(view: &View, cluster: ClusterId, children: ClusterSpec) -> R
     }
 }
 
-/// Returns the memory that the keys of a child may take before the switch, in bytes. One that can evict any key soon reaches its limit.
+/// Returns the memory limit of a child before the switch, in bytes. Higher if any key can be evicted, because the child then soon shrinks.
 pub(super) fn child_bytes_max(spec: &ClusterSpec) -> u64 {
     let evicts = spec.eviction_policy != EvictionPolicy::NoEviction && !spec.eviction_policy.is_volatile();
     spec.memory_bytes + if evicts { spec.memory_bytes / 4 } else { 0 }
@@ -129,11 +129,11 @@ pub(super) fn plan(
     Decision::start(view, change, &operation(view, after))
 }
 
-/// Returns the addresses that stand for each of the first `count` shards of a cluster: those of the primary, of the other members, and of
-/// retired replicas, the latest first. So the first shards always have the oldest addresses.
+/// Returns the addresses that clients know for each of the first `count` shards: of the primary, of the other members, then of retired
+/// replicas, newest first. So the first shards always keep the oldest addresses.
 fn known_addresses(view: &View, cluster: ClusterId, count: u16) -> Vec<Vec<(NodeId, u16)>> {
     let mut known = vec![Vec::new(); count.into()];
-    // A node of 0.1.0 can't give one port to two replicas.
+    // Version 0.1.0 can't share a port between two replicas.
     if view
         .nodes
         .iter()
@@ -170,7 +170,7 @@ pub(crate) fn operation(view: &View, cluster: &Cluster) -> Operation {
     workflow::new(view, Some(cluster), &reshard)
 }
 
-/// Returns the number of the first child. Numbers go on from those of earlier shards, because clients derive the IDs of nodes from them.
+/// Returns the number of the first child. Numbering continues after the current shards, because clients derive node IDs from it.
 fn first_number(view: &View, cluster: ClusterId, count: u16) -> u16 {
     let numbers = |shards: &mut dyn Iterator<Item = &Shard>| {
         BTreeSet::from_iter(shards.filter_map(|shard| shard.name.parse().ok()))
@@ -187,7 +187,7 @@ fn first_number(view: &View, cluster: ClusterId, count: u16) -> u16 {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Reshard {
     cluster: ClusterId,
-    /// Generation of the desired states at the time when the children were ready. `None` while they are not.
+    /// Generation of the desired states when the children became ready. `None` while they are not ready.
     generation: Option<u64>,
 }
 
@@ -210,7 +210,7 @@ impl Workflow for Reshard {
         }
     }
 
-    /// The cluster keeps its shards and their settings.
+    /// Discards the children. The cluster keeps its shards and settings.
     fn cancel(&self, view: &View) -> Result<Change, &'static str> {
         let Some(cluster) = view.cluster(self.cluster) else {
             return Ok(Change::default());
@@ -268,7 +268,7 @@ impl Reshard {
     }
 }
 
-/// Waits until the parents have snapshots that were begun at `from` or later.
+/// Waits until each parent has a snapshot that began at `from` or later.
 fn prepare(run: &mut Run<'_>, cluster: &Cluster, resharding: Resharding, from: WallTime) -> Progress {
     let mut lacking = lacking(run.view, cluster.id, from);
     if let Some(parent) = lacking.next() {
@@ -282,7 +282,7 @@ fn prepare(run: &mut Run<'_>, cluster: &Cluster, resharding: Resharding, from: W
     Progress::At(LOAD, "starting".to_owned())
 }
 
-/// Whether a parent is known to be sealed. Only after a recovery can that happen without the order in the database.
+/// Whether a parent is known to be sealed. Only after a recovery can that be true without a seal order in the database.
 fn has_seal(view: &View, cluster: &Cluster) -> bool {
     let is_sealed = |parent: &Shard| {
         let mut seen = view
@@ -294,7 +294,7 @@ fn has_seal(view: &View, cluster: &Cluster) -> bool {
     view.shards_of(cluster.id).any(is_sealed) || children.any(|child| view.owned(child).is_some())
 }
 
-/// Returns a child whose keys don't fit into its memory, as a message.
+/// Returns an error message if the keys of a child exceed its memory.
 fn overflow(view: &View, cluster: &Cluster, spec: &ClusterSpec) -> Option<String> {
     view.shards_in(cluster.id, Stage::Next).find_map(|child| {
         let seen = view.members_of(child.id).filter_map(|replica| view.seen(child, replica.node));
@@ -351,7 +351,7 @@ fn not_ready(view: &View, cluster: &Cluster) -> Option<String> {
     idle(view, view.now).map(|_| "no snapshotter is active".to_owned())
 }
 
-/// Returns the writes that end a resharding before its switch.
+/// Returns the writes that abort a resharding before its switch.
 fn discard(view: &View, cluster: &Cluster) -> Vec<Write> {
     let mut writes = vec![Write::cluster(Cluster {
         resharding: None,
@@ -448,7 +448,7 @@ fn save(run: &mut Run<'_>, cluster: &Cluster, resharding: Resharding, from: Wall
     Progress::Done("the old shards are retired".to_owned())
 }
 
-/// Leaves the inherited ports to the children alone, and retires the other replicas of the parents.
+/// Makes the children the sole owners of their inherited ports, and retires the other replicas of the parents.
 fn pass_ports_on(run: &mut Run<'_>, cluster: &Cluster) {
     let view = run.view;
     let heirs = || view.answering_for(cluster.id).filter(|replica| replica.inherits_port);

@@ -267,7 +267,7 @@ fn plan(
         let rule = "a plugin as the old or the new policy applies to all shards at once: change it in a request without shards";
         return Err(ApiError::invalid_field("/eviction_policy", rule));
     }
-    // A resharding doesn't wait until silent nodes have given up the old one.
+    // A resharding doesn't wait for unreachable nodes to drop the old password.
     if reshards && after.users != before.users {
         let rule = "the current one in a request that changes shards: change the password first";
         return Err(ApiError::invalid_field("/password", rule));

@@ -1,5 +1,5 @@
 //! Deletes the streams of retired shards at once, retired replicas after a week, and then the rows of their shards.
-//! Guarantees that a row stays until its stream is deleted. Leaves to placement the ports that a tenant needs earlier.
+//! Guarantees that a row stays until its stream is deleted. Leaves to placement to reclaim ports earlier if a tenant needs them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,10 +16,10 @@ use crate::operations::delete_cluster::delete_streams;
 use crate::shared::Shared;
 use crate::view::View;
 
-/// Time for which a retired replica answers.
+/// Time for which a retired replica keeps answering.
 const ANSWERS_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Time for which a pass waits for a deletion. A later pass takes the result of a slower one.
+/// Maximum wait for a deletion in one pass. A later pass collects the result of a slower one.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// Deletion of the streams of retired shards.
@@ -61,8 +61,8 @@ impl Retired {
     }
 }
 
-/// Returns the deletions of the retired replicas whose time is over. A tenant keeps as many as it may have others, the latest first. Those
-/// of its last change always stay.
+/// Returns the deletions of expired retired replicas. A tenant keeps the newest ones, up to its replica quota. Those from its latest change
+/// are kept even above the quota.
 fn expired(view: &View) -> Vec<Write> {
     let mut retired = Vec::from_iter(
         view.replicas
@@ -90,7 +90,7 @@ fn writes(view: &View, shard: &Shard) -> Option<Vec<Write>> {
     if view.all_replicas_of(shard.id).next().is_none() {
         return Some(vec![Write::DeleteShard(shard.id, shard.revision)]);
     }
-    // Version 0.1.0 has left members.
+    // Version 0.1.0 left members behind in retired shards.
     Some(
         view.members_of(shard.id)
             .map(|replica| view.dismissal(replica, view.now))

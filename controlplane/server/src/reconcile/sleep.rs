@@ -1,4 +1,4 @@
-//! Moves a replica that finds no room to wake on its node to one that has some.
+//! Moves a replica to another node if its own lacks the memory to wake it.
 //! That happens only if the operator lets sleeping clusters overcommit memory.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,12 +10,12 @@ use crate::moves::{Planner, Target};
 use crate::text::data_node;
 use crate::view::View;
 
-/// Maximum number of replicas of a node for which one pass seeks another node.
+/// Maximum number of replicas per node that one pass tries to place.
 const TRIED_MAX: usize = 8;
 
-/// Plans a move from a node on which more replicas are awake than it has memory for.
+/// Plans a move off a node whose awake replicas exceed its memory.
 pub(super) fn plan(view: &View) -> Vec<Change> {
-    // Clusters that are out of focus sleep.
+    // Clusters that are out of focus are asleep.
     let mut replicas = BTreeMap::<NodeId, Vec<&Replica>>::new();
     for replica in view.replicas_in_focus() {
         replicas.entry(replica.node).or_default().push(replica);
@@ -52,7 +52,7 @@ fn relief(view: &View, node: &Node, replicas: &[&Replica]) -> Option<Change> {
     };
     let waiting =
         settled().filter(|shard| refused.contains(&shard.stream) && standing(shard) == Some(Standing::Loading));
-    // A replica can wake at the moment at which another one is placed in its memory. Then nobody waits.
+    // A wake-up can race with the placement of another replica. The node is then over its limit, although no replica waits.
     let awake = settled().filter(|shard| {
         view.can_sleep(shard) && matches!(standing(shard), Some(Standing::Primary | Standing::Replica))
     });

@@ -1,6 +1,6 @@
 //! Spreads the primaries out again after a data node has come back: starts a rebalance that only hands primaries over to it.
 //! Guarantees that the node has been alive for `spread_after`, and that a primary stays where an operator or a tenant has put it.
-//! A handover costs clients their connections, so none is made unless it evens out the nodes.
+//! A handover disconnects clients, so one is planned only if it improves the balance.
 
 use std::collections::{BTreeMap, BTreeSet};
 

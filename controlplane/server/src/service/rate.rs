@@ -22,7 +22,7 @@ use super::{ApiError, Code};
 /// Burst of failed logins per network. One more is allowed each second.
 const FAILED_LOGINS: NonZeroU32 = NonZeroU32::new(10).unwrap();
 
-/// Number of requests for which a tenant may make one change. Each change leaves rows in the database for 30 days.
+/// Ratio of the request rate limit to the rate limit for changes. Each change leaves rows in the database for 30 days.
 const REQUESTS_PER_CHANGE: u32 = 50;
 
 /// Burst of changes, in seconds of the request rate.

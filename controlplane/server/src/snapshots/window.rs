@@ -12,7 +12,7 @@ pub(crate) fn window_from(cluster: &Cluster, now: WallTime) -> WallTime {
     cluster.window_from.map_or(from, |changed| changed.max(from))
 }
 
-/// Returns the lineage of a shard, as far as it matters for a restore: if it has lost its first moments, it doesn't lead to its parents.
+/// Returns the lineage of a shard for restores. If the start of its history is truncated, its parents are unreachable.
 pub(crate) fn lineage_of(world: &World, shard: &Shard) -> Lineage {
     let is_truncated = world.saved_of(shard.stream).is_some_and(|saved| saved.is_truncated);
     Lineage {

@@ -27,7 +27,7 @@ impl View {
         view.forget_deleted(known);
         let of = |cluster| Allocation::of(&view, cluster, |shard| view.promised_bytes(shard));
         known.extend(view.clusters_in_focus().map(|cluster| (cluster.id, of(cluster))));
-        // The log has to confirm their sleep, which changes no row.
+        // Keep these in focus: they count for less once the log confirms their sleep, and that changes no row.
         let may_shrink = |cluster: &&Cluster| {
             view.options.sleep_overcommit.get() > 1 && cluster.spec.sleep_after().is_some() && !view.is_quiet(cluster)
         };

@@ -1,6 +1,6 @@
-//! Focus: the clusters that a loop of the control plane has to look at, so that its cost follows the activity and not the size of the platform.
-//! Guarantees that a cluster is in focus after any change of its rows or reports, and until the loop lets it go. All are when a node is
-//! lost or returns, and once a minute for whatever depends on time alone.
+//! Focus: the clusters that a control loop must check, so that its cost grows with activity and not with the size of the platform.
+//! Guarantees that a cluster is in focus from any change of its rows or reports until the loop drops it. All clusters are in focus when a
+//! node is lost or returns, and once a minute for time-based rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tenure_types::{BootTime, NodeId};
 
 use super::View;
 
-/// Maximum interval between two looks at all clusters.
+/// Maximum interval between two rounds over all clusters.
 const ALL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// State of a loop between two rounds. The first round has all clusters.

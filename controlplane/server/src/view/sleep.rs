@@ -1,5 +1,5 @@
-//! Sleep of clusters, as the control plane sees it. Data nodes decide when a cluster sleeps and wakes.
-//! Guarantees that the log isn't asked about a shard whose replicas all report that they sleep.
+//! Control plane's view of sleeping clusters. Data nodes decide when a cluster sleeps and wakes.
+//! Guarantees that a shard is not polled while all of its replicas report that they are asleep.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use tenure_types::{Epoch, NodeId, WallTime};
 use super::View;
 use crate::observed::is_recent;
 
-/// Maximum age of a report that spares a question to the log. Nodes report twice a second.
+/// Maximum age of a report that replaces a poll of the log. Nodes report twice a second.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
 
-/// Returns the newest epoch that the replicas of a shard know, if all of them have just reported that they are asleep. The stream can't
-/// change then, once the log has shown that epoch released.
+/// Returns the newest epoch known to the replicas of a shard, if all have recently reported that they are asleep. If the log has shown that
+/// epoch as released, the stream can't have changed since.
 pub(crate) fn asleep_in(world: &World, shard: &Shard, now: WallTime) -> Option<Epoch> {
     let mut newest = None;
     for replica in world.replicas_of(shard.id) {
@@ -27,7 +27,7 @@ pub(crate) fn asleep_in(world: &World, shard: &Shard, now: WallTime) -> Option<E
 }
 
 impl View {
-    /// Whether the nodes let a shard sleep. If so, they take a released epoch only when it is needed.
+    /// Whether a shard can sleep. If so, its replicas take a released epoch only on demand.
     pub(crate) fn can_sleep(&self, shard: &Shard) -> bool {
         let cluster = self.cluster(shard.cluster);
         cluster.is_some_and(|cluster| cluster.spec_of_nodes().sleep_after().is_some() && cluster.resharding.is_none())
@@ -38,20 +38,20 @@ impl View {
         let members = self.members_of(shard.id);
         let mut seen = members.filter_map(|replica| self.seen(shard, replica.node)).peekable();
         let are_asleep = seen.peek().is_some() && seen.all(|seen| seen.standing == Standing::Asleep);
-        // A replica that has just started is asleep until it has asked the log.
+        // A new replica also reports that it is asleep, until its first poll.
         are_asleep
             && self
                 .last_stream(shard)
                 .is_none_or(|stream| stream.owned.is_some() && !stream.is_heard())
     }
 
-    /// Returns the node of a shard's primary. `None` while it is asleep.
+    /// Returns the node of a shard's primary. `None` while the shard is asleep.
     pub(crate) fn primary_of(&self, shard: &Shard) -> Option<NodeId> {
         let (_, owner) = self.owned(shard).filter(|_| !self.is_asleep(shard))?;
         Some(owner.node)
     }
 
-    /// Returns the memory that each replica of a shard counts with on its node, in bytes.
+    /// Returns the memory that placement counts for each replica of a shard, in bytes. Sleeping shards may be overcommitted.
     pub(crate) fn promised_bytes(&self, shard: &Shard) -> u64 {
         let factor = self.options.sleep_overcommit.get();
         let is_shared = factor > 1 && self.can_sleep(shard) && self.is_asleep(shard);
@@ -59,7 +59,7 @@ impl View {
             .div_ceil(if is_shared { factor.into() } else { 1 })
     }
 
-    /// Whether nothing has to be done for a cluster until one of its rows or reports changes: it sleeps on live nodes, and the log agrees.
+    /// Whether a cluster needs no work until one of its rows or reports changes: it is asleep on live nodes, and the log confirms that.
     pub(crate) fn is_quiet(&self, cluster: &Cluster) -> bool {
         let is_settled = |replica: &Replica| replica.state == ReplicaState::Wanted && replica.replaces.is_none();
         let sleeps = |shard: &Shard| {

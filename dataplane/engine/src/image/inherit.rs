@@ -22,7 +22,7 @@ pub struct Parent {
 /// Reason why a child can't replay a record of a parent. Its image must be discarded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum InheritError {
-    /// The record is from a time when the cluster was standalone. A snapshot after it has its result.
+    /// The record dates from when the cluster was standalone. A later snapshot of the parent is needed.
     #[error("the record combines keys of several slots")]
     CrossesSlots,
     /// The record is damaged.
@@ -47,15 +47,15 @@ enum Reach<'e> {
 }
 
 impl Parent {
-    /// Returns the plan of the parent's seal, once that was loaded or replayed.
+    /// Returns the plan ID in the parent's seal, once the seal is loaded or replayed.
     pub fn seal(&self) -> Option<u64> {
         self.metadata.seal
     }
 }
 
 impl Image {
-    /// Takes over the keys of a parent that are in these slots. Takes time for each key, unless this image has none yet and the parent has
-    /// no others. The metadata of the parent counts as memory of this image from now on.
+    /// Takes over a parent's keys in these slots. Linear in the number of keys, unless this image is empty and inherits all of them. The
+    /// parent's metadata then counts towards the memory of this image.
     pub fn inherit(&mut self, parent: Self, slots: Slots) -> Parent {
         let Self {
             keyspace: mut keys,

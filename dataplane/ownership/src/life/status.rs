@@ -1,7 +1,7 @@
-//! Status of a replica at one moment: whether a request runs, waits, is redirected or is refused, and what is reported.
-//! Guarantees that only an owner with a valid lease writes, and that a replica shows keys only to a client that has asked for a replica.
-//! A request waits only while an owner is expected. Leaves to the data node the addresses in redirections, and the waits that don't
-//! depend on the phase: for quotas, memory, scripts and pauses.
+//! Status of a replica: decides whether a request runs, waits, is redirected or is refused, and what the replica reports.
+//! Guarantees that only an owner with a valid lease writes, and that a replica serves reads only to clients that asked for a replica. A
+//! request waits only while an owner is expected. Leaves to the data node the addresses in redirects, and the waits that don't depend on
+//! the phase: for quotas, memory, scripts and pauses.
 
 use tenure_engine::command::Flags;
 use tenure_types::BootTime;
@@ -15,38 +15,38 @@ pub struct Status {
     phase: Phase,
     standing: Standing,
     facts: Facts,
-    /// Whether the time for which requests wait has not passed yet.
+    /// Whether the deadline of waiting requests is still ahead.
     is_changing: bool,
     awaits_owner: bool,
     /// Reason why a primary refuses writes.
     pub blocked: Option<Blocked>,
 }
 
-/// Surroundings of a replica that is not the primary.
+/// Context for the decisions of a replica that is not the primary.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Facts {
     /// Whether clients see a Redis server without cluster support.
     pub is_standalone: bool,
     /// Whether a resharding or a handover is in progress.
     pub is_planned: bool,
-    /// Whether the map for clients has this replica as the primary.
+    /// Whether the slot map names this replica as the primary.
     pub is_named_primary: bool,
     /// Whether the newest known epoch belongs to another node.
     pub knows_other_owner: bool,
     /// Whether the last call to the log has failed.
     pub awaits_log: bool,
-    /// Whether a replica that follows is more than [`STALENESS_MAX`] behind.
+    /// Whether the replica follows, and lags by [`STALENESS_MAX`] or more.
     pub is_stale: bool,
-    /// Whether it is the new copy of a move, and lacks writes for which WAIT has counted only the old one.
+    /// Whether it is the target of a move, and lacks writes that the old replica has acknowledged to WAIT.
     pub is_arriving: bool,
-    /// Whether a request is waking a replica that sleeps.
+    /// Whether a request is waking the replica.
     pub is_requested: bool,
-    /// Whether it has checked a moment ago that the primaries in its map can be reached.
+    /// Whether it has recently probed the primaries in its slot map.
     pub has_probed: bool,
-    /// Whether the address of a sealed replica stands for no shard. It answers as a node without keys, so that a client which asks all
-    /// primaries of an old map counts no key twice.
+    /// Whether the replica is sealed, and its address maps to no shard. It then answers like an empty node, so that a client which queries
+    /// all primaries of an old slot map counts no key twice.
     pub is_spare: bool,
-    /// Whether it is retired while its shard goes on elsewhere.
+    /// Whether it is retired, but its shard still exists on other nodes.
     pub has_left_shard: bool,
 }
 
@@ -59,13 +59,13 @@ pub struct Request {
     pub flags: Flags,
     /// Shard of its keys.
     pub keys: Keys,
-    /// Role of the node that the client means to talk to.
+    /// Role that the client expects of this node.
     pub choice: Choice,
-    /// Whether the client has logged in and sends the request itself. Commands of scripts and of EXEC can't wait.
+    /// Whether the request may wait: the client is logged in, and the command is not part of a script or of EXEC.
     pub can_wait: bool,
-    /// Whether the client came by a URL.
+    /// Whether the client connected through a URL.
     pub is_forwarded: bool,
-    /// Whether that is the reader URL.
+    /// Whether the client connected through the reader URL.
     pub is_reader: bool,
     /// Whether the client has sent READONLY.
     pub is_readonly: bool,
@@ -91,20 +91,20 @@ pub enum Kind {
 pub enum Keys {
     /// The request has no keys.
     None,
-    /// The shard of the replica has their slot.
+    /// The keys belong to this shard.
     Here,
-    /// Another shard has it.
+    /// The keys belong to another shard.
     Elsewhere,
 }
 
-/// Role of the node that a client means to talk to.
+/// Role that a client expects of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Choice {
-    /// The client may take this node for the primary.
+    /// The client may assume that this node is the primary.
     Primary,
-    /// A cluster client has connected to a replica. It sends commands such as SCAN there on purpose, and follows redirections.
+    /// A cluster client has connected to a replica. It sends commands such as SCAN there on purpose, and follows redirects.
     Any,
-    /// The client has connected to a replica of a standalone cluster, and wants no redirections.
+    /// The client has connected to a replica of a standalone cluster, and wants no redirects.
     Replica,
 }
 
@@ -113,17 +113,17 @@ pub enum Choice {
 pub enum Admit {
     /// Run it.
     Run,
-    /// Answer OK without running it: it would change keys or libraries of an address that has none.
+    /// Reply OK without running it: it is a write to a spare address, which has no keys or libraries.
     Skip,
-    /// Keep it until the shard has an owner, or [`Status::awaits_owner`] ends otherwise.
+    /// Hold it while [`Status::awaits_owner`] is true.
     AwaitOwner,
-    /// Keep it until the primaries of the map were probed. No failover happens during sleep, so the map may name a lost node.
+    /// Hold it until the primaries are probed. There is no failover during sleep, so the slot map may name a dead node.
     AwaitProbe,
-    /// Send the client to the primary of the request's slot. Without a slot, to that of the shard for which the address stands.
+    /// Redirect to the primary of the request's slot. Without a slot, to the primary of the shard that this address maps to.
     Redirect,
     /// Answer with this error.
     Refuse(Unavailable),
-    /// Close the connection without a reply. The client knows no redirections, and reaches the primary when it connects again.
+    /// Close the connection without a reply. The client can't follow redirects, but reaches the primary when it reconnects.
     Close,
 }
 
@@ -174,7 +174,7 @@ pub enum Unavailable {
 }
 
 impl Life {
-    /// Returns the status. `lease`: that of an owner. A primary needs no `facts`, so its turns don't pay for them.
+    /// Returns the status. `lease`: the state of the lease, if any. `facts` is lazy, so that the turns of a primary don't pay for it.
     #[inline]
     pub fn status(self, lease: Option<Validity>, now: BootTime, facts: impl FnOnce() -> Facts) -> Status {
         let (phase, standing) = (self.phase, self.phase.standing(lease));
@@ -185,10 +185,10 @@ impl Life {
             Standing::Lapsed => lease == Some(Validity::Unconfirmed),
             Standing::Primary | Standing::Asleep | Standing::Outdated | Standing::Broken | Standing::Sealed => false,
         };
-        // A node that learns of a new epoch before its owner does sends clients there, and they must not come back.
+        // Other nodes may learn of a new epoch before its owner does. The clients that they redirect here must not be redirected back.
         let is_next = || phase.is_taking_over() || phase.is_resting() || phase.is_close();
         let awaits_owner = match phase.is_asleep() {
-            // The first request starts the wait.
+            // The first request starts the timeout.
             true => is_changing || !facts.is_requested,
             false => is_unowned && is_changing && (!facts.knows_other_owner || is_next()),
         };
@@ -223,25 +223,25 @@ impl Status {
         self.standing
     }
 
-    /// Returns the state for the control plane and for metrics.
+    /// Returns the standing for the control plane and for metrics.
     pub fn reported(&self) -> Standing {
         if self.phase.is_close() {
             Standing::Replica
         } else if self.facts.has_left_shard {
-            // The control plane would take `Sealed` for a seal of the stream, if it gave this node a replica again.
+            // If this node got a replica of the shard again, the control plane would read `Sealed` as a sealed stream.
             Standing::Loading
         } else {
             self.standing
         }
     }
 
-    /// Whether the replica is reported as waking: it has no problem, and requests still wait for it.
+    /// Whether the replica is reported as waking: nothing prevents loading, and requests have not timed out.
     pub fn is_waking(&self) -> bool {
         let is_on_its_way = matches!(self.phase, Phase::Waking(..)) && self.phase.obstacle().is_none();
         is_on_its_way && self.is_changing && self.standing != Standing::Primary
     }
 
-    /// Returns the state for clients that ask whether the replica is ready. They would send no command to one that is loading.
+    /// Returns the standing for readiness checks of clients. Hides brief loading, because clients send no commands to a loading node.
     pub fn shown(&self) -> Standing {
         if self.phase.is_close() {
             Standing::Replica
@@ -258,12 +258,12 @@ impl Status {
         self.standing == Standing::Primary || self.standing == Standing::Replica && !self.facts.is_stale
     }
 
-    /// Whether the shard has no owner that could answer, but soon will.
+    /// Whether no owner can answer now, but one is expected soon.
     pub fn awaits_owner(&self) -> bool {
         self.awaits_owner
     }
 
-    /// Whether the address stands for no shard: see [`Facts::is_spare`].
+    /// Returns [`Facts::is_spare`].
     pub fn is_spare(&self) -> bool {
         self.facts.is_spare
     }
@@ -273,14 +273,14 @@ impl Status {
         self.phase.owns() && (self.awaits_owner || !self.sends_forwarded_away())
     }
 
-    /// Whether a replica that is not the primary can tell cluster clients where to go. One whose stream is gone has only an old map.
+    /// Whether a replica that is not the primary can redirect clients. Not if its stream was deleted, because its slot map is outdated.
     pub fn redirects(&self) -> bool {
         !self.facts.is_standalone && self.phase != Phase::Stopped(Why::Deleted)
     }
 
-    /// Whether a node that starts has nothing to wait for: the replica serves, or follows one that serves. One that can't follow is waited for
-    /// only while another one serves, which must not be stopped. So a shard that is broken everywhere doesn't keep its nodes from other clients.
-    /// `is_served_elsewhere`: `None` until the log has answered.
+    /// Whether this replica lets a starting node become ready: it is the primary, or follows one. A failed replica delays readiness only
+    /// while another node serves the shard, because that node must not be stopped next. So a shard that is broken everywhere blocks no
+    /// node. `is_served_elsewhere`: `None` until the log has answered.
     pub fn is_settled(&self, is_served_elsewhere: Option<bool>) -> bool {
         match self.standing {
             Standing::Primary | Standing::Sealed => true,
@@ -292,7 +292,7 @@ impl Status {
         }
     }
 
-    /// Returns the error for a client of a URL that no replica has taken.
+    /// Returns the error for a client of a URL that no replica has accepted.
     pub fn not_served(&self) -> Unavailable {
         match self.standing {
             Standing::Replica if self.facts.is_stale => Unavailable::Lapsed,
@@ -316,7 +316,7 @@ impl Status {
         }
     }
 
-    /// Decides whether a request waits, or its client has to connect again.
+    /// Decides whether a request waits, or its client has to reconnect.
     fn hold(&self, request: &Request) -> Option<Admit> {
         let Facts {
             is_standalone,
@@ -324,7 +324,7 @@ impl Status {
             has_probed,
             ..
         } = self.facts;
-        // Cluster clients stay connected in a planned change, so commands such as PING must not fail for its moment.
+        // Cluster clients stay connected during a planned change, so commands such as PING wait instead of failing.
         let is_refused_briefly =
             || is_planned && !is_standalone && request.kind != Kind::Data && self.admit_session(request) != Admit::Run;
         let is_map_old = self.phase.is_asleep() && self.phase.is_resting() && !is_standalone && !has_probed;
@@ -339,7 +339,7 @@ impl Status {
         }
     }
 
-    /// Whether only an owner of this shard can answer: the command accesses its data, and isn't a read that a replica may serve.
+    /// Whether only the owner can answer: the command accesses the shard's data, and isn't a read that a replica may serve.
     fn needs_owner(&self, request: &Request) -> bool {
         let is_about_data = match request.kind {
             Kind::Data => true,
@@ -353,12 +353,12 @@ impl Status {
         is_about_data && request.keys != Keys::Elsewhere && !(self.standing == Standing::Replica && is_allowed)
     }
 
-    /// Whether the clients of the URL have to connect again to reach the primary.
+    /// Whether the clients of the URL have to reconnect to reach the primary.
     fn sends_forwarded_away(&self) -> bool {
         let is_left = match self.standing {
             Standing::Primary | Standing::Asleep => false,
             Standing::Replica | Standing::Lapsed | Standing::Outdated | Standing::Sealed => true,
-            // Otherwise their error says what is wrong with the primary.
+            // Without another owner they stay, and get an error with the reason.
             Standing::Loading | Standing::Broken => self.facts.knows_other_owner,
         };
         is_left && self.facts.is_standalone && !self.phase.is_resting()
@@ -375,10 +375,10 @@ impl Status {
             _ if request.choice == Choice::Replica && !is_sealed => None,
             Keys::None if !reads_any_key => None,
             Keys::Elsewhere => Some(Admit::Redirect),
-            // The map doesn't have the new shards yet.
+            // The slot map doesn't have the children yet.
             _ if is_sealed => Some(Admit::Refuse(Unavailable::SlotNotServed)),
             _ if has(Flags::PUBSUB) || is_named && !follows || request.is_readonly && has(Flags::READONLY) => None,
-            // A redirection would lead back here.
+            // A redirect would point back to this node.
             _ if is_named => Some(Admit::Refuse(Unavailable::SlotNotServed)),
             // A script is redirected when it tries to write.
             _ if follows && request.is_readonly && has(Flags::RUNS_SCRIPT) => None,
@@ -408,7 +408,7 @@ impl Status {
 
     fn admit_session(&self, request: &Request) -> Admit {
         let has = |flags| request.flags.has(flags);
-        // PING of connection pools and of subscribers. These replicas have no data, but deliver messages, redirect requests or let them wait.
+        // Allows PING from subscribers and pools. Even without data, the replica delivers messages and redirects or holds requests.
         let is_in_touch = request.is_subscriber || self.phase.is_close() || self.standing == Standing::Sealed;
         let is_allowed = match self.standing {
             _ if has(Flags::ALLOW_SUBSCRIBED) && is_in_touch => true,
@@ -429,7 +429,7 @@ impl Status {
         }
     }
 
-    /// Returns the reason why the replica shows no data.
+    /// Returns the reason why the replica serves no data.
     fn lack(&self) -> Unavailable {
         match (self.phase, self.phase.obstacle()) {
             (Phase::Stopped(Why::Outdated), _) | (_, Some(Obstacle::NewerSnapshot)) => Unavailable::Outdated,
@@ -448,7 +448,7 @@ impl Status {
 }
 
 impl Request {
-    /// Describes a command that has reached the right node and can't wait, such as one in a transaction.
+    /// Returns a request that is already routed and can't wait, such as a command in a transaction.
     #[inline]
     pub const fn routed(kind: Kind, flags: Flags) -> Self {
         Self {
@@ -464,7 +464,7 @@ impl Request {
         }
     }
 
-    /// Whether the command counts as use of the cluster, and wakes it. Those that Redis answers without current data don't, nor does PING.
+    /// Whether the command counts as activity, and wakes the cluster. PING and commands that Redis allows while loading or stale do not.
     #[inline]
     pub fn uses_data(&self) -> bool {
         let has_any = |flags: &[Flags]| flags.iter().any(|flag| self.flags.has(*flag));

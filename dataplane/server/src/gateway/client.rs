@@ -32,11 +32,11 @@ const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before another attempt, unless the log names another primary.
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 
-/// The same pause at first, for about as long as a planned change can take. Each attempt also asks the log again.
+/// Shorter pause for the first retries, which cover a typical planned change. Each retry also polls the log.
 const EARLY_RETRY_AFTER: Duration = Duration::from_millis(50);
 const EARLY_FOR: Duration = Duration::from_secs(1);
 
-/// Timeout of one attempt for a reader, or in a cluster that can sleep. The log doesn't tell if the node of such a replica is frozen.
+/// Timeout of one attempt for a reader, or in a cluster that can sleep. The log can't detect that such a replica's node is frozen.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time for the handshake and the error of a client that is refused.
@@ -241,7 +241,7 @@ impl Connected {
         }
     }
 
-    /// Ends the connection. In a planned change the replica does that, because only it knows when no request is cut.
+    /// Closes the connection. In a planned change it first waits for the replica to do so, because only that knows the request boundaries.
     async fn end(mut self, counters: &Counters) {
         if let Some(until) = self.heartbeat.moving_until() {
             let mut location = self.destination.location();

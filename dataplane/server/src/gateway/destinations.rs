@@ -101,7 +101,7 @@ pub(super) struct Location {
     replicas: Option<Arc<[ReplicaLayout]>>,
     /// Whether any of them may get clients if the primary can't be reached.
     any_replica: bool,
-    /// Whether the cluster can sleep. Nobody replaces its primary then, so each replica is asked whether it takes a client.
+    /// Whether the cluster can sleep. There is no failover during sleep, so a client is offered to each replica.
     pub(super) sleeps: bool,
     /// Whether the cluster has a reader URL.
     pub(super) has_reader: bool,
@@ -377,7 +377,7 @@ impl Table {
         is_missed
     }
 
-    /// Moves the clients of a route to the shard that has its URL now. Their connections go on, because that has the same addresses.
+    /// Moves the clients of a route to the shard that now serves its URL. They stay connected, because that shard has the same addresses.
     fn follow_resharding(&mut self, old: &RouteLayout) -> Option<()> {
         let by_port = old.port.and_then(|port| self.ports.get(&port));
         let new = self
@@ -459,13 +459,13 @@ impl Location {
         self.exists() && (self.any_replica || !matches!(self.primary, Primary::On(other) if other != node))
     }
 
-    /// Whether a connection to any node can stay, because the cluster may be asleep and nothing has changed since it was made.
+    /// Whether a connection may stay on any node: the cluster can sleep, and its primary has not changed since `connected`.
     pub(super) fn still_sleeps_as_at(&self, connected: &Self) -> bool {
         self.exists() && self.sleeps && self.primary == connected.primary
     }
 
-    /// Returns the replicas to try, in this order. Without an answer of the log these are all, if `may_guess`. So they are in a
-    /// resharding, and if the cluster may be asleep.
+    /// Returns the replicas to try, in order. With `may_guess`, returns all of them if the primary is unknown, during a resharding, or if
+    /// the cluster can sleep.
     pub(super) fn candidates(&self, may_guess: bool) -> Vec<ReplicaLayout> {
         let is_candidate = |replica: &&ReplicaLayout| match self.primary {
             _ if (self.any_replica || self.sleeps) && may_guess => true,

@@ -1,7 +1,7 @@
 //! Heartbeats of this node to a replica at which it has clients.
 //! Guarantees that the replica learns of a stop at once, and that a broken connection is opened again. There is one connection for all
-//! clients at a replica, and none without clients. A replica of a cluster that can sleep has to answer, because nobody would replace it
-//! if it were lost during sleep. So has one of a cluster with a reader URL, because the log knows nothing of those who follow.
+//! clients at a replica, and none without clients. If the cluster can sleep, the replica must reply, because there is no failover during
+//! sleep. It must also reply if the cluster has a reader URL, because the log doesn't track followers.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -22,8 +22,8 @@ use super::destinations::Location;
 use super::origin::Origin;
 use crate::layout::ReplicaLayout;
 
-/// Number of intervals without an answer after which a replica is lost: while its shard sleeps, and otherwise. The second time is longer
-/// than a command may take, and matters only if the other replicas have missed the end of sleep.
+/// Number of missed replies after which a replica counts as lost: while its shard is asleep, and while it is awake. The second limit is
+/// longer than any command, and matters only if the other replicas have missed the wake-up.
 const MISSED_ASLEEP_MAX: u32 = 6;
 const MISSED_MAX: u32 = 30;
 
@@ -37,7 +37,7 @@ pub(super) struct Heartbeats(Arc<Mutex<BTreeMap<ReplicaLayout, Arc<Heartbeat>>>>
 /// Heartbeats to one replica. They are sent as long as a client holds this.
 #[derive(Debug, Default)]
 pub(super) struct Heartbeat {
-    /// Time until which the replica closes the connections of its clients itself, after a planned change.
+    /// End of the drain in a planned change. Until then the replica closes its client connections itself.
     moving_until: Mutex<Option<Instant>>,
     /// Number of intervals that have begun since the last answer. 0 before the first one, because older versions never answer.
     missed: AtomicU32,
@@ -88,7 +88,7 @@ impl Heartbeats {
 }
 
 impl Heartbeat {
-    /// Returns the time until which the replica closes its clients itself, or `None` if there is no planned change.
+    /// Returns the end of the replica's drain, or `None` if there is no planned change.
     pub(super) fn moving_until(&self) -> Option<Instant> {
         let until = *self.moving_until.lock().unwrap_or_else(PoisonError::into_inner);
         until.filter(|until| Instant::now() < *until)

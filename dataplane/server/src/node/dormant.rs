@@ -1,6 +1,6 @@
-//! Dormant replicas: those that sleep and have no connection. They have no worker, no buffers and no statistics, only a layout and a report.
-//! Guarantees that no client is lost on the way in or out: the entrance and the port stay open, and a small task of the node
-//! starts the replica for it. A tenant whose replicas are all dormant has no thread.
+//! Dormant replicas: asleep and without connections. They have only a layout and a report, and no worker, buffers or statistics.
+//! Guarantees that no client is lost when a replica becomes dormant or restarts: its entrance and port stay open, and a small task starts
+//! it on demand. A tenant whose replicas are all dormant has no thread.
 //!
 //! ```text
 //!   hosted, and can sleep ──▶ dormant ──a connection, an owner in the log, or no more sleep──▶ running
@@ -26,24 +26,24 @@ use super::hosted::Inventory;
 use crate::metrics::Dormant;
 use crate::tenants::Ended;
 
-/// Pause before another attempt to start a replica, or to ask the log.
+/// Pause before a failed start or poll is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Timeout of a question to the log. Answers that have arrived by then count. Doubles while none does.
+/// Timeout of a poll of the log. Partial results are used. Doubles while no answer arrives.
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
-/// Task that starts one replica whenever it is dormant and needed.
+/// Task that starts a dormant replica on demand.
 pub(super) struct Keeper {
     pub(super) inventory: Weak<Mutex<Inventory>>,
     pub(super) stream: StreamId,
     pub(super) listener: Option<Arc<TcpListener>>,
-    /// Notified when the node or a client needs the replica. Also identifies it among the replicas that the stream has had here.
+    /// Notified when the node or a client needs the replica. Its pointer also distinguishes this replica from others of the same stream.
     pub(super) needed: Arc<Notify>,
 }
 
 impl Keeper {
-    /// Runs until the replica is removed, or the node stops. `ended`: its end, if it runs.
+    /// Runs until the replica is removed, or the node stops. `ended`: resolves when the replica ends, if it is running.
     pub(super) async fn run(self, mut ended: Option<Ended>) -> Option<Infallible> {
         let stream = self.stream;
         loop {
@@ -65,12 +65,12 @@ impl Keeper {
         }
     }
 
-    /// Resolves when a connection waits at the port of the replica, or if that can't be known.
+    /// Resolves when a connection is pending at the port of the replica, or at once if the port can't be watched.
     async fn connected(&self) {
         let Some(listener) = &self.listener else {
             return std::future::pending().await;
         };
-        // A listener of tokio can't wait without accepting.
+        // A tokio listener can't wait for a connection without accepting it.
         let socket = listener.try_clone().map(OwnedFd::from);
         if let Ok(socket) = socket.and_then(|socket| TcpStream::from_std(socket.into())) {
             let _ = socket.readable().await;
@@ -85,7 +85,7 @@ impl Keeper {
     }
 }
 
-/// Asks the log about the replicas that have begun dormant, and starts those whose shards don't sleep. Runs until the node stops.
+/// Polls the log for replicas that started dormant, and starts those whose shards are not asleep. Runs until the node stops.
 pub(super) async fn check_all(inventory: Weak<Mutex<Inventory>>) -> Option<Infallible> {
     let (log, added) = {
         let inventory = inventory.upgrade()?.lock_owned().await;
@@ -161,7 +161,7 @@ impl Inventory {
         }
     }
 
-    /// Notes that a replica has ended because it was unused.
+    /// Marks a replica as dormant after it has ended.
     fn note_dormant(&self, stream: StreamId) {
         if let Some(replica) = self.replicas.get(&stream) {
             replica.entrance.set(None);
@@ -169,7 +169,7 @@ impl Inventory {
         self.update_dormant(stream);
     }
 
-    /// Notes the answer of the log about a replica that has begun dormant.
+    /// Applies the poll result for a replica that started dormant.
     fn note_checked(&mut self, stream: StreamId, ownership: Option<Ownership>) -> Option<()> {
         self.unchecked.take(&stream)?;
         let replica = self.replicas.get_mut(&stream)?;

@@ -33,7 +33,7 @@ pub(super) struct Inventory {
     ports: BTreeMap<u16, NodePort>,
     /// Replicas that are being removed.
     pub(super) removals: BTreeMap<StreamId, Ended>,
-    /// Replicas that have begun dormant, and about which the log has not answered yet.
+    /// Replicas that started dormant, and have no poll result yet.
     pub(super) unchecked: BTreeSet<StreamId>,
     pub(super) unchecked_added: Arc<Notify>,
 }
@@ -59,16 +59,16 @@ pub(super) struct HostedCluster {
 #[derive(Debug)]
 pub(super) struct HostedReplica {
     pub(super) entrance: Entrance,
-    /// `None` if it has begun at the shared port. All its clients then come through its entrance.
+    /// `None` if the replica started on the shared port. All of its clients then come through its entrance.
     listener: Option<Arc<Bound>>,
     pub(super) identity: Identity,
-    /// Whether its shard is known to sleep whenever it is dormant.
+    /// Whether being dormant implies that its shard is asleep. False until the replica has run, or the log has confirmed that.
     pub(super) has_rested: bool,
     keeper: Option<Task>,
 }
 
-/// Properties that never change during the life of a replica. If one of them differs, it is another replica. The exceptions: it can be
-/// retired, and one that has begun at the shared port can get another port.
+/// Immutable properties of a replica. If one of them differs, it is another replica. Two exceptions: a replica can be retired, and one that
+/// started on the shared port can get another port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) cluster: ClusterName,
@@ -115,7 +115,7 @@ impl Inventory {
         Ok(())
     }
 
-    /// Hosts a replica of a known cluster, unless that is done already. One that can sleep begins dormant.
+    /// Hosts a replica of a known cluster. Idempotent. A replica that can sleep starts dormant.
     pub(super) fn host(&mut self, stream: StreamId, identity: &Identity) -> Result<(), HostError> {
         let (cluster, shard) = (identity.cluster.name.clone(), identity.shard.clone());
         let known = self.replicas.get(&stream);
@@ -187,7 +187,7 @@ impl Inventory {
             .get(&layout.partner_of(stream, self.node.tenants.process.settings.node)?)
     }
 
-    /// Starts a new replica, and returns its end. `None` if it begins dormant.
+    /// Starts a new replica, and returns a future of its end. `None` if it starts dormant.
     fn begin(&mut self, stream: StreamId, cluster: &ClusterName) -> Result<Option<Ended>, Undelivered> {
         let tenants = &self.node.tenants;
         let sleeper = self
@@ -205,7 +205,7 @@ impl Inventory {
         Ok(None)
     }
 
-    /// Gives a dormant replica to its tenant, and returns its end.
+    /// Starts a dormant replica in its tenant, and returns a future of its end.
     pub(super) fn start(&mut self, stream: StreamId) -> Result<Ended, Undelivered> {
         let replica = self.replicas.get_mut(&stream).ok_or(Undelivered::Busy)?;
         let listener = replica.listener.as_ref().map(|bound| Arc::clone(&bound.0));
@@ -238,7 +238,7 @@ impl Inventory {
         Ok(())
     }
 
-    /// Returns the end of a stream's earlier replica, if that may still run. Fails if its worker is stuck, so that nobody waits for it.
+    /// Returns the pending removal of a stream's previous replica, if any. Fails if its worker is stuck, so that nobody waits for it.
     pub(super) fn removal_of(&self, stream: StreamId) -> Result<Option<Ended>, Undelivered> {
         match self.removals.get(&stream) {
             Some(_) if self.node.tenants.services.reports.is_stuck(stream) => Err(Undelivered::Stuck),

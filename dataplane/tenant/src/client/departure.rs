@@ -1,7 +1,7 @@
-//! Departure of one client before a planned change: decides when it gets MOVING, and when its connection ends.
+//! Draining of one client before a planned change: decides when it gets MOVING, and when its connection is closed.
 //! Leaves to [`quirks`](super::quirks) which libraries get MOVING. Reads no clock.
 //!
-//! A client that gets MOVING completes its requests and connects again by itself, or is closed when it is idle. Any other one is closed
+//! A client that gets MOVING finishes its requests and reconnects by itself, or is closed once it is idle. Any other client is closed
 //! between two requests. The format is that of Redis Enterprise (<https://redis.io/docs/latest/develop/clients/sch/>).
 
 use std::rc::Rc;
@@ -12,24 +12,24 @@ use tokio::time::Instant;
 use super::{Client, ClientInfo, End, Push};
 use crate::forwarded::MOVE_TIMEOUT;
 
-/// Time without requests after which a client is taken to have none in flight. Also the time that a new one has to ask for notifications.
+/// Idle time after which a client is assumed to have no request in flight. Also the time for a new client to enable notifications.
 pub(crate) const QUIET: Duration = Duration::from_millis(250);
 
-/// Maximum time that a change waits for busy clients. New connections wait meanwhile.
+/// Maximum wait for busy clients before a change. New connections wait meanwhile.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time in MOVING without an address. Clients then connect again after half of it, which must be within [`DRAIN_TIMEOUT`].
+/// Timeout in a MOVING without an address. Clients reconnect after half of it, which must be within [`DRAIN_TIMEOUT`].
 const MOVE_TIMEOUT_WITHOUT_ADDRESS: Duration = Duration::from_secs(1);
 
-/// Part of a client in a planned change.
+/// State of a client in a planned change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Departure {
-    /// No change concerns the client.
+    /// No change affects the client.
     #[default]
     None,
-    /// The client stays during a handover, and got FAILING_OVER. Followed by `None` when it has got FAILED_OVER.
+    /// The client got FAILING_OVER, and stays connected during the handover. Followed by `None` after FAILED_OVER.
     FailingOver,
-    /// The client must connect again. Followed by `Told` or `Left`.
+    /// The client must reconnect. Followed by `Told` or `Left`.
     Leaving,
     /// The client got MOVING. Followed by `Left`.
     Told,
@@ -37,14 +37,14 @@ pub(crate) enum Departure {
     Left,
 }
 
-/// Client that has a part in a planned change.
+/// Client that a planned change affects.
 #[derive(Debug)]
 pub(crate) struct Involved {
     pub(crate) client: Rc<Client>,
     since: Instant,
-    /// Time from which on it counts as quiet, unless it sends more.
+    /// Time at which it becomes quiet, unless it sends more.
     quiet_at: Instant,
-    /// Sum of its bytes and commands when it was last looked at.
+    /// Sum of its byte and command counters at the last check.
     activity: u64,
 }
 
@@ -65,7 +65,7 @@ impl Involved {
         }
     }
 
-    /// Returns MOVING if a client that is leaving must get it now. `number` tells it from other notifications.
+    /// Returns MOVING if a draining client is due to get it. `number`: the sequence number of the notification.
     pub(crate) fn tell(&mut self, number: u64, now: Instant) -> Option<Push> {
         let (client, info) = (&self.client, self.client.info.borrow());
         let wanted = info.wanted_notifications()?;
@@ -86,7 +86,7 @@ impl Involved {
         ))
     }
 
-    /// Notes whether a client that is leaving has sent more. Returns the reason to end its connection now, if there is one.
+    /// Updates the activity of a draining client. Returns the reason to close its connection now, if any.
     pub(crate) fn look_at(&mut self, now: Instant) -> Option<End> {
         let client = &self.client;
         let (info, age) = (client.info.borrow(), now.duration_since(self.since));
@@ -101,12 +101,12 @@ impl Involved {
         }
     }
 
-    /// Whether a client that is leaving has used up half of its time. The other half is for the rest of its pipeline.
+    /// Whether half of the client's drain timeout has passed. The other half is reserved for the rest of its pipeline.
     pub(crate) fn is_late(&self, now: Instant) -> bool {
         self.client.departure.get() != Departure::FailingOver && now >= self.since + DRAIN_TIMEOUT / 2
     }
 
-    /// Whether a change needn't wait for the client.
+    /// Whether the client has been idle for long enough that the change can proceed.
     pub(crate) fn is_quiet(&self, now: Instant) -> bool {
         now >= self.quiet_at
     }
@@ -124,7 +124,7 @@ impl Client {
 }
 
 impl ClientInfo {
-    /// Returns the notifications that the client has asked for, if its protocol has pushes.
+    /// Returns the notification settings of the client. `None` without RESP3, because notifications are pushes.
     pub(crate) fn wanted_notifications(&self) -> Option<Notifications> {
         self.notifications.filter(|_| self.resp3)
     }

@@ -110,7 +110,7 @@ const RELAY_SPEC: Spec = Spec {
 /// Request of another replica, see [`crate::relay`]. COMMAND doesn't list it. The connection gets no user.
 pub(super) const RELAY: SessionCommand = SessionCommand::new(RELAY_SPEC, |call| {
     let (cluster, own) = (call.replica.topology().layout(), call.replica.stream());
-    // The other node doesn't know if a successor has the address yet. An offset fits only one stream.
+    // The other node can't know whether a successor has taken the address. An offset is valid for only one stream.
     let partner = cluster.partner_of(own, call.replica.config.node);
     let mut streams = partner.filter(|_| &call.args[3] != APPLIED).into_iter().chain([own]);
     // An open link asks for other messages with the secret of its start.

@@ -1,6 +1,6 @@
-//! Planned changes: a replica sends clients away before it hands its shard over or stops, and before a node that forwards them stops.
-//! Guarantees that the clients are served until they are quiet or gone, for a limited time, and that new ones wait at their forwarding
-//! node meanwhile. Leaves to [`Involved`] the decisions about each client, and to its connection the moment between two requests.
+//! Draining of clients before a planned change: a handover, or a stop of the replica or of the node that forwards them.
+//! Guarantees that clients are served until they are quiet or gone, up to a timeout. New clients wait at their forwarding node meanwhile.
+//! Leaves to [`Involved`] the decisions about each client, and to its connection to close between two requests.
 //!
 //! ```text
 //!   hold new connections ──▶ MOVING ──▶ close between requests ──▶ all quiet ──▶ close the rest ──▶ hand over or stop
@@ -19,19 +19,19 @@ use super::{Frontend, Outcome};
 use crate::client::{Client, DRAIN_TIMEOUT, Departure, End, Involved, Push, QUIET};
 use crate::forwarded::MOVE_TIMEOUT;
 
-/// Error of a WAIT without a timeout that a planned change has ended.
+/// Error for a WAIT without a timeout that a planned change interrupts.
 pub(crate) const WAIT_ENDED: &str =
     "UNBLOCKED A planned change has ended WAIT. Don't repeat the writes before it: send only WAIT again";
 
-/// Interval between two looks at the clients that are leaving.
+/// Interval between checks of draining clients.
 const INTERVAL: Duration = Duration::from_millis(25);
 
 /// Planned change of a replica. A stop includes a handover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Change {
-    /// Forwarded clients leave. Others get redirections afterwards.
+    /// Forwarded clients must reconnect. The others are redirected afterwards.
     Handover,
-    /// All clients leave.
+    /// All clients must reconnect.
     Stop,
 }
 
@@ -41,20 +41,20 @@ impl Change {
     }
 }
 
-/// State of the planned changes of a replica.
+/// Drain state of a frontend.
 #[derive(Debug, Default)]
 pub(super) struct Vacating {
     change: watch::Sender<Option<Change>>,
     /// Time at which the last forwarded client was accepted. It may still be in its handshake.
     accepted_at: Cell<Option<Instant>>,
-    /// Clients that have a part in a change, by id.
+    /// Clients affected by a change, by id.
     involved: RefCell<BTreeMap<u64, Involved>>,
-    /// Notified when there is another one.
+    /// Notified when a client is added to `involved`.
     has_involved: Notify,
     sent_away: Cell<u64>,
 }
 
-/// Frontend that takes no forwarded clients. After a handover it does again when this is dropped.
+/// Guard that keeps new forwarded clients out. Dropping it lets them in again after a handover, but not after a stop.
 #[must_use]
 pub(crate) struct Vacated<'f>(&'f Frontend);
 
@@ -67,7 +67,7 @@ impl Drop for Vacated<'_> {
 }
 
 impl Frontend {
-    /// Sends away the clients that can't stay during a change. Returns when none of them is likely to send another request.
+    /// Drains the clients that must reconnect for a change. Returns when they are quiet, or after [`DRAIN_TIMEOUT`].
     /// `awaits_owner`: whether requests wait for a new owner. `runs_script`: whether a script is paused.
     pub(crate) async fn vacate(
         &self,
@@ -86,7 +86,7 @@ impl Frontend {
         vacated
     }
 
-    /// Notifies and closes the clients that have a part in a change. Never returns.
+    /// Notifies and closes the clients that a change affects. Never returns.
     pub(crate) async fn see_off(&self, awaits_owner: impl Fn() -> bool) -> Infallible {
         loop {
             self.vacating.has_involved.notified().await;
@@ -97,12 +97,12 @@ impl Frontend {
         }
     }
 
-    /// Returns a receiver of the change for which the replica sends clients away.
+    /// Returns a receiver of the planned change in progress.
     pub(crate) fn planned_changes(&self) -> watch::Receiver<Option<Change>> {
         self.vacating.change.subscribe()
     }
 
-    /// Accepts a new client that was forwarded here, unless a change is planned. Returns whether it may stay.
+    /// Accepts a new forwarded client, unless a planned change is in progress. Returns whether it was accepted.
     pub(crate) fn accept_forwarded(&self) -> bool {
         let accepts = self.vacating.change.borrow().is_none();
         if accepts {
@@ -111,12 +111,12 @@ impl Frontend {
         accepts
     }
 
-    /// Number of clients that had to connect again for a planned change.
+    /// Number of clients that had to reconnect for a planned change.
     pub(crate) fn clients_sent_away(&self) -> u64 {
         self.vacating.sent_away.get()
     }
 
-    /// Gives a client its part in the current change, if there is one.
+    /// Applies the planned change in progress, if any, to a client: drains it, or sends it FAILING_OVER.
     pub(crate) fn involve(&self, client: &Rc<Client>) {
         let Some(change) = *self.vacating.change.borrow() else {
             return;
@@ -125,7 +125,7 @@ impl Frontend {
         let (is_link, wants_notifications) = (info.is_link, info.wanted_notifications().is_some());
         drop(info);
         if change.sends_away(client) {
-            // Other replicas get the messages of the last requests, too.
+            // Links stay open, so that other replicas get the messages that the last requests publish.
             if !is_link {
                 self.send_away(client);
             }
@@ -135,7 +135,7 @@ impl Frontend {
         }
     }
 
-    /// Makes a client connect again.
+    /// Starts to drain a client, so that it reconnects.
     pub(crate) fn send_away(&self, client: &Rc<Client>) {
         if let Departure::None | Departure::FailingOver = client.departure.get() {
             self.begin_departure(client, Departure::Leaving);
@@ -161,12 +161,12 @@ impl Frontend {
         self.vacating.has_involved.notify_one();
     }
 
-    /// Disconnects the clients that don't understand redirections, because this replica is no longer the primary.
+    /// Disconnects the clients that can't follow redirects, because this replica is no longer the primary.
     pub(super) fn end_forwarded(&self) {
         self.end_clients(|client| client.is_forwarded_to_primary() && self.topology.layout().is_standalone());
     }
 
-    /// Runs no further request of these clients. Those that are leaving have a deadline, and so may first end their transaction.
+    /// Closes these clients without running further requests. Draining clients have a deadline, so an open transaction may fail first.
     pub(super) fn end_clients(&self, which: impl Fn(&Client) -> bool) {
         for client in self.clients.list().iter().filter(|client| which(client)) {
             client.end(match client.departure.get() {
@@ -177,7 +177,7 @@ impl Frontend {
         self.end_waits();
     }
 
-    /// Takes the next step of each client that has a part in a change. Returns whether one that is leaving may send more requests.
+    /// Advances each client that a change affects. Returns whether a draining client may still send requests.
     fn advance_departures(&self, awaits_owner: impl Fn() -> bool) -> bool {
         let (now, mut is_busy) = (Instant::now(), false);
         let has_failed_over = self.vacating.change.borrow().is_none() && !awaits_owner();
@@ -210,13 +210,13 @@ impl Frontend {
         is_busy
     }
 
-    /// Ends the blocked requests of clients that leave.
+    /// Unblocks the requests of draining clients.
     fn end_waits(&self) {
         self.blocked
             .end_early(|request| match (request.has_keys(), request.has_timeout()) {
-                // Its library waits for the reply before it moves.
+                // After MOVING, the library waits for this reply before it reconnects.
                 (true, true) => request.client.is_told().then_some(Outcome::TimedOut),
-                // Null is no valid reply without a timeout, so the client is closed.
+                // Null is not a valid reply without a timeout, so the client is closed instead.
                 (true, false) => None,
                 (false, _) if self.may_await_replicas(&request.client) => None,
                 (false, true) => Some(Outcome::TimedOut),
@@ -224,13 +224,13 @@ impl Frontend {
             });
     }
 
-    /// Whether a planned change leaves a client time for WAIT. If it cut the pipeline, a library might repeat the writes in it.
+    /// Whether a planned change leaves a client time to block in WAIT. If its pipeline were cut, a library might repeat the writes in it.
     pub(crate) fn may_await_replicas(&self, client: &Client) -> bool {
         let is_late = |involved: &Involved| involved.is_late(Instant::now());
         client.must_end() < Some(End::Aborting) && !self.vacating.involved.borrow().get(&client.id).is_some_and(is_late)
     }
 
-    /// Returns the number of a notification. It must differ between connections and nodes: see `client/quirks.rs`.
+    /// Returns the sequence number of a notification. It must be unique across connections and nodes: see `client/quirks.rs`.
     fn notification_number(&self, client: &Client) -> u64 {
         self.clock.wall().as_unix_millis().saturating_add(client.id)
     }

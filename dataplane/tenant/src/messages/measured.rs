@@ -52,7 +52,7 @@ pub struct Measured {
     pub volatile_keys: usize,
     /// Number of clients that wait for keys or for the end of a pause.
     pub blocked_clients: usize,
-    /// Number of clients that had to connect again for a planned change.
+    /// Number of clients that had to reconnect for a planned change.
     pub clients_sent_away: u64,
     /// Upper bound for the age of the oldest write that it lacks. `None` unless it follows.
     pub staleness: Option<Duration>,
@@ -187,7 +187,7 @@ pub struct Tallies {
     pub failed_exports: Cell<u64>,
     /// Number of times that all records without a verdict were resent.
     pub resends: Cell<u64>,
-    /// Number of epochs that the replica has seen, without those that ended sleep.
+    /// Number of epochs that the replica has seen, except those begun by a wake-up.
     pub epochs: Cell<u64>,
     /// Number of snapshots that were loaded.
     pub snapshots: Cell<u64>,
@@ -195,7 +195,7 @@ pub struct Tallies {
     pub lost_histories: Cell<u64>,
     /// Times from first sending a record until its commit.
     pub commits: RefCell<Durations>,
-    /// Times from the end of sleep until the replica served as the primary.
+    /// Durations of wake-ups, until the replica served as the primary.
     pub wakes: RefCell<Durations>,
     /// Times until replies to reads could be sent.
     pub reads: RefCell<Durations>,

@@ -13,7 +13,7 @@ pub struct ReplicaReport {
     pub stream: StreamId,
     /// State of the replica.
     pub standing: Standing,
-    /// Whether it is between sleep and service, with no problem and within the time for which requests wait.
+    /// Whether it is waking up or falling asleep, nothing prevents loading, and requests have not timed out.
     pub is_waking: bool,
     /// Incarnation of its image. Needed to fence on its behalf.
     pub incarnation: Incarnation,
@@ -46,7 +46,7 @@ pub struct ReplicaReport {
 }
 
 impl ReplicaReport {
-    /// Returns the report of a replica that is dormant from its beginning.
+    /// Returns the report of a replica that starts dormant.
     pub fn dormant(stream: StreamId, incarnation: Incarnation, access_digest: u64) -> Self {
         Self {
             stream,

@@ -1,8 +1,7 @@
-//! Use of a cluster that can sleep: when it counts as idle.
-//! Guarantees that a cluster is idle only if none of its replicas has had a data command for `sleep_after`, as far as they can tell.
-//! A replica with such commands tells all others at their ports, which also wakes them. A lost message only costs time: it makes a shard
-//! sleep too early, or wake later. An owner drops its data only after it has seen that it could load them again.
-//! Leaves to `sleep` what an idle replica does.
+//! Idle detection for clusters that can sleep. Leaves to `sleep` what an idle replica does.
+//! Guarantees that a cluster is idle only if no replica is known to have had a data command for `sleep_after`. An active replica announces
+//! its activity to all others, which also wakes them. A lost announcement only costs latency: a shard sleeps too early, or wakes late. An
+//! owner drops its data only after it has checked that it can reload them.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -19,27 +18,27 @@ use crate::error_chain;
 use crate::layout::limit;
 use crate::relay::tell_use;
 
-/// Interval between two looks at the use: a tenth of `sleep_after` within these limits. The minimum applies while the replica wakes.
+/// Limits of the interval between activity checks, which is a tenth of `sleep_after`. A waking replica uses the minimum.
 pub(super) const TICK_MIN: Duration = Duration::from_millis(100);
 const TICK_MAX: Duration = Duration::from_secs(5);
 
-/// Maximum interval between two messages of a cluster that is in use.
+/// Maximum interval between two announcements of an active cluster.
 const TELL_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
-/// Pause before a shard that could not wake checks that again. Doubles, because each check may read a whole snapshot.
+/// Backoff after a failed check that the shard can be reloaded. Doubles, because each check may read a whole snapshot.
 const RECHECK_AFTER_MIN: Duration = Duration::from_secs(1);
 const RECHECK_AFTER_MAX: Duration = Duration::from_secs(30);
 
-/// Use of a cluster, as known to one replica.
+/// Activity of a cluster, as known to one replica.
 #[derive(Debug, Default)]
 pub(super) struct Use {
-    /// Whether there was a data command since the last look. Cheaper than a clock.
+    /// Whether a data command has arrived since the last check. Cheaper than reading the clock for each command.
     is_new: Cell<bool>,
-    /// Time of the last look that found the replica in use.
+    /// Time of the last check that found local activity.
     own_at: Cell<Option<Instant>>,
-    /// Time of the last message of another replica.
+    /// Time of the last announcement from another replica.
     heard_at: Cell<Option<Instant>>,
-    /// Time of the first of those two after the cluster seemed idle.
+    /// Start of the current period of activity, local or remote.
     began_at: Cell<Option<Instant>>,
 }
 
@@ -48,18 +47,18 @@ impl Use {
         self.is_new.get()
     }
 
-    /// Forgets all use, so that a longer `sleep_after` wakes nothing.
+    /// Clears the activity, so that raising `sleep_after` doesn't wake the replica.
     pub(super) fn forget(&self) {
         self.own_at.set(None);
         self.heard_at.set(None);
     }
 
-    /// Whether the last known use is recent enough to take a released epoch.
+    /// Whether the last activity is recent enough for the replica to take a released epoch.
     fn is_recent(&self, after: Duration) -> bool {
         is_within(self.own_at.get().max(self.heard_at.get()), after / 2)
     }
 
-    /// Sets `at`, one of the two times of use, to now.
+    /// Records activity now. `at`: `own_at` or `heard_at`.
     fn mark(&self, at: &Cell<Option<Instant>>, after: Option<Duration>) {
         if !after.is_some_and(|after| self.is_recent(after)) {
             self.began_at.set(Some(Instant::now()));
@@ -68,7 +67,7 @@ impl Use {
     }
 }
 
-/// Follows the use of a replica that can sleep, tells the others of it, and counts its memory for the bill. Never returns.
+/// Tracks and announces the activity of a replica that can sleep, and meters its memory while it is awake. Never returns.
 pub(super) async fn track_use(replica: &Replica) -> Infallible {
     let (mut layouts, mut changes) = (replica.topology.layout_changes(), replica.sleep.changes());
     let (mut told_at, mut is_untold) = (None, false);
@@ -79,7 +78,7 @@ pub(super) async fn track_use(replica: &Replica) -> Infallible {
         let is_billed = replica.has_slots() && phase.obstacle().is_none();
         let pause = after.filter(|_| !phase.is_resting()).map_or(TICK_MIN, tick);
         let telling = async {
-            // The others would compete for the shard, and for the processor.
+            // Don't wake the others while this replica loads: they would compete for the shard and for the CPU.
             let is_due = is_untold && !replica.loads_first();
             let Some(after) = after.filter(|_| is_due) else { return };
             is_untold = false;
@@ -137,7 +136,7 @@ async fn until_idle(replica: &Replica, is_idle: bool) {
     }
 }
 
-/// Resolves when the shard could be loaded. Reports the reason until then.
+/// Resolves once a check shows that the shard can be reloaded. Reports the reason of failed checks meanwhile.
 async fn could_wake(replica: &Replica) {
     let (report, mut pause) = (CannotWake(replica), RECHECK_AFTER_MIN);
     while let Err(reason) = rehearse(replica).await {
@@ -150,7 +149,7 @@ async fn could_wake(replica: &Replica) {
     }
 }
 
-/// Reported reason why a shard stays awake. Withdrawn when it is dropped.
+/// Guard that reports why a shard stays awake. Clears the report when dropped.
 struct CannotWake<'r>(&'r Replica);
 
 impl CannotWake<'_> {
@@ -179,7 +178,7 @@ fn is_within(at: Option<Instant>, time: Duration) -> bool {
 }
 
 impl Replica {
-    /// Notes a request that needs the data. Wakes a replica that is asleep.
+    /// Records a request that needs the data. Wakes a sleeping replica.
     #[inline]
     pub(crate) fn note_use(&self) {
         if !self.used.is_new.replace(true) && self.phase().is_asleep() {
@@ -188,7 +187,7 @@ impl Replica {
         }
     }
 
-    /// Notes that another replica of the cluster is in use.
+    /// Records an announcement of activity from another replica.
     pub(crate) fn hear_use(&self) {
         self.used.mark(&self.used.heard_at, self.sleeps_after());
         if self.phase().is_asleep() {
@@ -196,29 +195,29 @@ impl Replica {
         }
     }
 
-    /// Returns the time after which the replica sleeps if the cluster is idle. `None` if it stays awake.
+    /// Returns the idle timeout, or `None` if the replica never sleeps.
     pub(super) fn sleeps_after(&self) -> Option<Duration> {
         let layout = self.topology.layout();
         layout.sleeps_after(self.stream()).filter(|_| !self.is_sealed())
     }
 
-    /// Whether the replica needs its data even if the shard has no owner. Ends well before an owner finds the cluster idle, so that no
-    /// replica takes the epoch which that one releases.
+    /// Whether the replica needs its data even if the shard has no owner. Turns false after half of the idle timeout, so that no replica
+    /// takes the epoch which an idle owner releases.
     pub(super) fn is_wanted(&self) -> bool {
         self.sleeps_after()
             .is_none_or(|after| self.was_used_within(after / 2, after / 2))
     }
 
-    /// Returns the time for which a cluster that can sleep has been in use without a gap.
+    /// Returns the length of the current period of activity, or zero if there is none. `None` if the cluster never sleeps.
     pub(super) fn used_for(&self) -> Option<Duration> {
         let is_recent = self.used.is_recent(self.sleeps_after()?);
         let began_at = self.used.began_at.get().filter(|_| is_recent);
         Some(began_at.map_or(Duration::ZERO, |at| at.elapsed()))
     }
 
-    /// Whether the replica is a primary that nobody needs. Not while the log takes no writes, because waking needs a fence.
+    /// Whether the replica is an idle primary. Never while the log refuses writes, because waking needs a fence.
     fn is_idle(&self) -> bool {
-        // Commands that followed a message may not have been told.
+        // Announcements are rate-limited, so another replica may have had commands after its last one.
         let is_unused = |after| !self.was_used_within(after, after + tell_interval(after) + tick(after));
         let is_ordered = self
             .topology
@@ -239,7 +238,7 @@ impl Replica {
         is_new.get() || is_within(own_at.get(), own) || is_within(heard_at.get(), of_others) || self.is_held()
     }
 
-    /// Whether something goes on that needs the data although no command arrives.
+    /// Whether work in progress keeps the replica awake without new commands.
     fn is_held(&self) -> bool {
         let state = self.state.borrow();
         let is_lowering = state.image.options().memory_bytes_max > Some(limit(self.cluster().spec.memory_bytes));

@@ -1,6 +1,6 @@
-//! Initial data of a child in a resharding: the snapshots and records of its parents, for its own slots, up to their seals.
-//! Guarantees that the child has no data, and so takes no epoch, before it has applied a seal of its own plan from every parent. Its time
-//! starts at the latest of those seals, so fencing tokens keep growing. Leaves to `initial_data` to try again after an error.
+//! Initial load of a child in a resharding: replays the snapshots and records of its parents up to their seals, filtered by slot.
+//! Guarantees that the child takes no epoch until it has applied a seal with its own plan ID from every parent. Its clock starts at the
+//! latest seal, so fencing tokens keep growing. Leaves retries to `initial_data`.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -24,26 +24,26 @@ use crate::batches::Batches;
 use crate::layout::ShardLayout;
 use crate::snapshots::TooLarge;
 
-/// Interval between two measurements of the distance to a parent.
+/// Interval between measurements of the lag behind a parent.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Time within which a child must reach the tail of a parent to be close behind it. Clients wait about as long after the seal.
+/// Maximum catch-up time of a child that counts as close to a parent. Clients wait about this long after the seal.
 const CLOSE_WITHIN: Duration = Duration::from_millis(150);
 
-/// Number of batches within which a child is close in any case. With a distant log it never is closer: each takes a round trip, and the
-/// first may be older than the tail.
+/// Number of batches within which a child counts as close, however long they take. This is the best case with a high-latency log: each
+/// batch takes a round trip, and the first may end before the tail.
 const CLOSE_BATCHES: u32 = 2;
 
 /// Interval between checks whether the streams of the parents still exist.
 const DELETION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Parents of a child, with the slots that it gets from each, in the order of the slots.
+/// Plan ID and parents of a child, in slot order, with the slots that it inherits from each.
 pub(super) struct Heritage {
     plan: u64,
     parents: Vec<Source>,
 }
 
-/// Reason why a child has to start again.
+/// Reason why a child has to restart its load.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Interrupted {
     #[error("the old shard {shard} can't be loaded")]
@@ -73,7 +73,7 @@ struct Followed<'h> {
     source: &'h Source,
     parent: Parent,
     position: LogPosition,
-    /// Open request for the next records.
+    /// Pending read of the next records.
     batches: Batches,
     is_close: bool,
 }
@@ -99,7 +99,7 @@ impl Heritage {
     }
 }
 
-/// Loads the initial data of a child. Returns once the image has it, or with an empty image.
+/// Loads the initial data of a child. Leaves the image empty on an error.
 pub(super) async fn inherit(replica: &Replica, heritage: Heritage) -> Result<(), Interrupted> {
     // An earlier attempt may have been cancelled half-way.
     replica.discard_image();
@@ -111,7 +111,7 @@ pub(super) async fn inherit(replica: &Replica, heritage: Heritage) -> Result<(),
     if let Err(reason) = &inherited {
         replica.discard_image();
         if let Interrupted::TooLarge(_) = reason {
-            // The control plane ends the resharding when it sees this.
+            // The control plane aborts the resharding when it sees this.
             let ceiling = replica.state.borrow().image.ceiling_bytes().unwrap_or(0);
             replica.reporting.needed_bytes.set(ceiling.saturating_add(1));
         }
@@ -122,7 +122,7 @@ pub(super) async fn inherit(replica: &Replica, heritage: Heritage) -> Result<(),
     Ok(())
 }
 
-/// Returns the memory that the keys of a child may still take. `None` from the order to seal on: then it must go on, whatever its size.
+/// Returns the free memory of a child, in bytes. `None` once the seal is ordered: the child must then finish, whatever its size.
 pub(super) fn room_bytes(replica: &Replica) -> Option<usize> {
     let layout = replica.topology.layout();
     layout.resharding.as_ref().filter(|resharding| !resharding.is_sealing)?;
@@ -151,7 +151,7 @@ async fn read_to_seals(replica: &Replica, heritage: &Heritage) -> Result<(), Int
     Ok(())
 }
 
-/// Resolves when the log no longer has a parent. The child has a snapshot of its own by then.
+/// Resolves when the stream of a parent is deleted. The child has its own snapshot by then.
 async fn deleted(replica: &Replica, heritage: &Heritage) {
     loop {
         sleep(DELETION_INTERVAL).await;
@@ -185,7 +185,7 @@ impl<'h> Followed<'h> {
             }
             None => (empty_image(&replica.cluster()), LogPosition::start_of(source.stream)),
         };
-        // On another thread, because the parents may be served by this one.
+        // Runs on another thread, because this one may be serving the parents.
         let (mut image, slots) = (replica.take_image(), source.slots.clone());
         let (parent, mut image) = spawn_blocking(move || (image.inherit(data, slots), image)).await?;
         image.discard_by(drop_in_background);
@@ -199,7 +199,7 @@ impl<'h> Followed<'h> {
         })
     }
 
-    /// Applies the records of the parent up to its seal. `behind`: the number of parents that the child isn't close to.
+    /// Replays the parent up to its seal. `behind`: the number of parents that the child lags behind.
     async fn follow(&mut self, replica: &Replica, behind: &Cell<usize>) -> Result<(), Interrupted> {
         while self.parent.seal().is_none() {
             let (tail, began) = (describe(replica, self.source.stream).await.tail, Instant::now());
@@ -225,7 +225,7 @@ impl<'h> Followed<'h> {
                 self.read(replica, until).await?;
             }
         }
-        // The parent sends its clients here from now on.
+        // The parent now redirects its clients here.
         replica.advance(Event::ChangeExpected);
         replica.note_switch();
         self.set_close(true, replica, behind);
@@ -238,7 +238,7 @@ impl<'h> Followed<'h> {
         replica.note_following(behind.get() == 0);
     }
 
-    /// Applies the next batch of records. Returns whether one has arrived by the deadline.
+    /// Applies the next batch of records. Returns whether one arrived before the deadline.
     async fn read(&mut self, replica: &Replica, deadline: Instant) -> Result<bool, Interrupted> {
         let from = Lsn::after(self.position.tail).ok_or_else(|| self.discontinued())?;
         let batch = match timeout_at(deadline, self.batches.next(&*replica.services.log, from)).await {
@@ -303,7 +303,7 @@ impl<'h> Followed<'h> {
 }
 
 impl Replica {
-    /// Notes whether the child is close behind all of its parents. If so, they may send their clients here at any moment.
+    /// Records whether the child is close to all of its parents. If so, they may redirect clients here at any moment.
     fn note_following(&self, is_close: bool) {
         if !is_close {
             return self.advance(Event::FarFromParents);
@@ -311,7 +311,7 @@ impl Replica {
         self.reporting.note_trouble(None);
         self.state.borrow_mut().loading = None;
         self.advance(Event::CloseToParents);
-        // The wait of earlier requests must end if the seal doesn't come.
+        // Don't extend the deadline of waiting requests: they must time out if no seal comes.
         if !self.owner_change.has_waiting() {
             self.advance(Event::ChangeExpected);
         }

@@ -1,6 +1,6 @@
-//! Task of a replica: it follows until it owns the shard, owns it until it is fenced, and follows again. It sleeps instead of following
-//! while its cluster is idle. Ends only when the node stops, or when a successor has its address.
-//! Guarantees that each change of the phase is followed by its actions, except after a panic. Leaves the decisions to [`tenure_ownership::life`].
+//! Main task of a replica: alternates between following and owning its shard, and sleeps while the cluster is idle. Ends when the replica
+//! is stopped, or when a successor takes its address.
+//! Guarantees that the actions of each phase change run, except after a panic. Leaves the decisions to [`tenure_ownership::life`].
 
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -37,7 +37,7 @@ pub(crate) async fn run_replica(replica: Rc<Replica>, stop: watch::Receiver<bool
     }
 }
 
-/// Runs the timers and links of the frontend, once the replica serves it. Never returns.
+/// Runs the timers and links of the frontend, once the replica holds the address. Never returns.
 async fn tend_frontend(replica: &Replica) -> Infallible {
     replica.got_address().await;
     tokio::select! {
@@ -79,11 +79,11 @@ async fn live(replica: Rc<Replica>, mut stop: watch::Receiver<bool>) {
 
 async fn run_until_retired(replica: &Rc<Replica>, mut stop: watch::Receiver<bool>) -> Result<(), Broken> {
     tokio::select! {
-        // The stream of a retired shard must not be created again.
+        // Check retirement first: the stream of a retired shard must not be recreated.
         biased;
         () = replica.retired() => replica.redirect_clients(),
         lived = run_until_broken(replica, stop.clone()) => match lived {
-            // The node was away during the switch, and doesn't have the new layout yet.
+            // The node missed the switch, and doesn't have the new layout yet.
             Err(broken) if broken.why() == Why::Deleted && replica.is_parent() => replica.redirect_clients(),
             lived => return lived,
         },
@@ -93,7 +93,7 @@ async fn run_until_retired(replica: &Rc<Replica>, mut stop: watch::Receiver<bool
 }
 
 async fn run_until_broken(replica: &Rc<Replica>, mut stop: watch::Receiver<bool>) -> Result<(), Broken> {
-    // A shard that is known to sleep has its stream.
+    // The stream of a resting shard already exists.
     if !replica.phase().is_resting() {
         tokio::select! {
             created = create(replica) => created?,
@@ -113,7 +113,7 @@ async fn run_until_broken(replica: &Rc<Replica>, mut stop: watch::Receiver<bool>
     }
 }
 
-/// Keeps the data of a stopping replica current for as long as its clients read it.
+/// Keeps a stopping replica following until its clients are drained.
 async fn follow_until_vacated(replica: &Replica) -> Result<(), Broken> {
     if replica.standing() == Standing::Replica {
         tokio::select! {
@@ -133,7 +133,7 @@ async fn follow_until_taken(replica: &Replica) -> Result<super::take_over::Taken
             follow(replica).await
         };
         let takeover = tokio::select! {
-            // A status that calls for sleep must neither wake the replica nor cause a takeover.
+            // Check sleep first, so that a released, idle shard is neither woken nor taken over.
             biased;
             () = sleep_due(replica) => {
                 replica.fall_asleep();
@@ -142,7 +142,7 @@ async fn follow_until_taken(replica: &Replica) -> Result<super::take_over::Taken
             followed = following => match followed? {},
             takeover = replica.next_takeover() => takeover,
         };
-        // Nothing is read meanwhile. If the fence succeeds there is nothing to read, otherwise reading resumes here.
+        // Tailing pauses during the fence. If the fence succeeds there is nothing to read, otherwise tailing resumes.
         replica.advance(Event::Fencing);
         match take_over(replica, takeover).await? {
             Some(taken) => return Ok(taken),
@@ -194,7 +194,7 @@ impl Replica {
         }
     }
 
-    /// Applies an event to the phase, and does what follows from it. Within a turn only for [`Event::ChangeExpected`]: the actions borrow the state.
+    /// Applies an event, and runs its actions. These borrow the state, so only [`Event::ChangeExpected`] is allowed within a turn.
     pub(crate) fn advance(&self, event: Event) {
         let (life, actions) = self.life.get().next(event, self.clock().boot());
         self.life.set(life);
@@ -214,8 +214,8 @@ impl Replica {
         }
     }
 
-    /// Ends what belonged to the last role. Clients stay connected, as in Redis, unless they have replies that can never leave, or a demotion
-    /// sends them to another node. Transactions that watch a key are aborted, and caches of clients are invalidated.
+    /// Cleans up after a role change: aborts transactions that watch a key, and invalidates client caches. As in Redis, clients stay
+    /// connected, unless they have replies that can never be released, or must reconnect after a demotion.
     fn end_role(&self, is_demoted: bool) {
         {
             let mut state = self.state.borrow_mut();

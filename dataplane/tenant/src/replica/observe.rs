@@ -1,5 +1,5 @@
 //! Effects of a new stream status on a worker: the routes of its clients, and the takeover of shards by its replicas.
-//! Leaves to [`crate::observe`] when the log is asked, and to [`tenure_ownership::nominate`] the decisions.
+//! Leaves polling to [`crate::observe`], and the decisions to [`tenure_ownership::nominate`].
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,8 +13,8 @@ use crate::messages::Observed;
 use crate::observe::Watcher;
 use crate::topology::Topology;
 
-/// Applies status changes of all streams in the clusters of these replicas, and never returns. Watches other streams when replicas or
-/// layouts change. `every`: maximum interval between two queries of the log.
+/// Applies status changes of all streams in the clusters of these replicas. Updates the watched streams when replicas or layouts change.
+/// Never returns. `every`: maximum poll interval.
 pub(crate) async fn apply_observations(watcher: Arc<Watcher>, replicas: Rc<Replicas>, every: Duration) {
     let mut changes = replicas.changes();
     loop {
@@ -80,7 +80,7 @@ impl StreamObservers {
         }: &Observed,
     ) -> Option<Duration> {
         if let (Some(topology), Some(current)) = (self.topologies.get(stream), status.description.ownership) {
-            // Another replica may stand in for the owner of a released epoch.
+            // A released epoch that is already known must not replace a stand-in.
             let counts = !current.released || current.epoch > topology.epoch_of(*stream);
             let is_news = counts && topology.learn(*stream, current.epoch, current.owner.node);
             if let Some(replica) = self.replicas.get(stream).filter(|_| is_news) {

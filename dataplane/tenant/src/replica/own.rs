@@ -1,12 +1,11 @@
 //! Ownership of a shard: from the fence of an epoch to its end.
-//! Guarantees that nothing is visible before the image holds everything up to the fence and all earlier leases have expired. When the
-//! replica stops or the layout orders a handover, it sends clients away and serves them until they are quiet. The epoch is released
-//! after all records have a verdict, so that the next owner doesn't have to wait.
-//! Once a release was sent, the replica never serves in that epoch again, whatever the log answers.
-//! An owner that can't load its data from the log alone gives the epoch up at once and loads like any replica. It sends no renewals
-//! then, so another replica can take over. So no lease is renewed while a replica waits for a snapshot store or an upgrade.
-//! A turn that the previous owner left incomplete at the fence isn't part of the data. The first record of the new owner makes that
-//! explicit. An owner that can't complete a write of its own, because the log has no space, gives the shard up without that write.
+//! Guarantees that nothing is visible until the image has caught up to the fence and all earlier leases have expired. Before a stop or a
+//! handover, the owner drains its clients, waits for all verdicts and releases the epoch, so the next owner needs no wait-out. After
+//! sending a release it never serves that epoch again, whatever the log answers.
+//! An owner that can't catch up from the log alone abandons the epoch at once, and loads like any replica. It stops renewing, so another
+//! replica can take over while this one waits for the object store or an upgrade.
+//! A turn that the previous owner left incomplete is dropped, and the first record of the new owner marks that. An owner that can't
+//! complete its own write, because the log is full, abandons the shard and drops that write.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -32,18 +31,18 @@ use super::take_over::TakenEpoch;
 use crate::frontend::{Change, Vacated};
 use crate::layout::ShardLayout;
 
-/// Maximum time that a stopping owner waits for verdicts. After that it stops without a release.
+/// Timeout for the verdicts of a stopping owner. It then stops without a release.
 pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Maximum time that a handover or seal waits for verdicts: two commits of a distant log. Nobody is served meanwhile, so the owner
-/// continues after that. Doubles with each attempt, because the next one finds as many writes in flight.
+/// Timeout for the verdicts before a handover or seal: two commits of a high-latency log. Clients are blocked meanwhile, so the owner then
+/// resumes. Doubles with each attempt, because a retry finds as many writes in flight.
 pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDOVER_TIMEOUT_MAX: Duration = Duration::from_secs(8);
 
 /// Pause before an owner retries a failed handover.
 pub(super) const HANDOVER_RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// Pause before an owner tries to seal again. Other shards may be waiting for it.
+/// Pause before an owner retries a seal. Short, because other shards may be waiting for it.
 const SEAL_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Reason for the end of an ownership.
@@ -51,25 +50,25 @@ const SEAL_RETRY_AFTER: Duration = Duration::from_secs(1);
 pub(super) enum Ended {
     /// The epoch was fenced by another owner.
     Fenced,
-    /// The layout ordered a handover, the cluster is idle, or the slots have passed to new shards.
+    /// The epoch ended as planned: by a handover, sleep or a seal.
     HandedOver,
-    /// The replica gave the shard up for one that can serve it.
+    /// The replica can't serve the shard, and left it to another one.
     Abandoned,
     /// The replica stops.
     Stopped,
 }
 
-/// Event that interrupts the service of an owner.
+/// Event that interrupts a serving owner.
 enum Next<'r> {
     End(EpochEnd),
     Change(Change, Vacated<'r>),
-    /// The stream has to be sealed for the resharding with this plan.
+    /// The stream must be sealed, with this plan ID.
     Seal(u64),
     /// The cluster is idle.
     Sleep,
 }
 
-/// Serves in an epoch that was granted to this replica, until another owner fences it, a handover succeeds or the replica stops.
+/// Serves a granted epoch until it is fenced, handed over or abandoned, or the replica stops.
 pub(super) async fn own(
     replica: &Rc<Replica>,
     taken: TakenEpoch,
@@ -100,7 +99,7 @@ pub(super) async fn own(
                 Next::Sleep
             }
         };
-        // `next` lives on, so no client comes to a vacated replica meanwhile.
+        // `next` holds the `Vacated` guard, which keeps new forwarded clients out until the change is over.
         let end = match next {
             Next::End(end) => end,
             Next::Seal(plan) => match seal(replica, plan, within, &mut stop).await {
@@ -157,7 +156,7 @@ pub(super) async fn own(
     }
 }
 
-/// Loads what the image lacks, then commits turns until the epoch ends.
+/// Catches up to the fence, then commits turns until the epoch ends.
 async fn serve(replica: &Rc<Replica>, granted: &Granted) -> EpochEnd {
     // Renew at once: the answer tells how long earlier leases may still last.
     let renewing = async {
@@ -221,11 +220,11 @@ enum HandoverResult {
     Done,
     /// The epoch ended first.
     EpochEnded(EpochEnd),
-    /// The owner continues, because nothing was released.
+    /// Nothing was released, and the owner resumes.
     Aborted,
 }
 
-/// Hands the epoch over to another node, which is known to be able to take the shard, or to whichever wakes first.
+/// Drains and releases the epoch, for a handover or for sleep.
 async fn hand_over(
     replica: &Replica,
     epoch: Epoch,
@@ -257,7 +256,7 @@ async fn hand_over(
     HandoverResult::Done
 }
 
-/// Ends the stream with a seal. Returns `None` if the replica stops, or if the owner continues because nothing was sent.
+/// Seals the stream. Returns `None` if the replica stops, or if the owner resumes without having sent the seal.
 async fn seal(replica: &Replica, plan: u64, within: Duration, stop: &mut watch::Receiver<bool>) -> Option<EpochEnd> {
     info!(?replica, plan, "sealing the shard");
     // 1. Stop executing: requests wait. 2. Wait for all verdicts. 3. Append the seal, and never serve again whatever the log answers.
@@ -272,7 +271,7 @@ async fn seal(replica: &Replica, plan: u64, within: Duration, stop: &mut watch::
             return None;
         }
     }
-    // A turn sets the time of the record.
+    // An empty turn updates the clock, which timestamps the seal.
     drop(replica.begin_turn());
     replica.state.borrow_mut().image.write_seal(plan);
     tokio::select! {
@@ -332,7 +331,7 @@ impl Replica {
         if self.topology.learn(self.stream(), granted.epoch, self.config.node) && !self.phase().is_resting() {
             self.tallies.epochs.update(|count| count + 1);
         }
-        // So that the other replicas wake, and the idle time starts.
+        // Wakes the other replicas, and starts the idle timer.
         self.note_use();
         self.advance(Event::Granted);
         if !self.phase().owns() {
@@ -378,8 +377,7 @@ impl Replica {
         self.signals.notify_change();
     }
 
-    /// Releases the replies to committed records. Keeps the image if it holds nothing else. Otherwise it holds records that will never be
-    /// committed, and is discarded.
+    /// Releases the replies to committed records. Discards the image if it holds uncommitted writes, because those will never commit.
     fn on_fenced(&self, fenced: &Fenced) {
         self.state.borrow_mut().abandon_script();
         let now = self.clock().boot();
@@ -403,8 +401,8 @@ impl Replica {
         }
     }
 
-    /// Resolves when the layout orders a handover of this epoch and the owner serves, which implies that all earlier leases have expired.
-    /// Not before `from`.
+    /// Resolves when the layout orders a handover of this epoch and the owner serves, so all earlier leases have expired. Not before
+    /// `from`.
     async fn handover_ordered(&self, epoch: Epoch, from: Instant) {
         tokio::time::sleep_until(from).await;
         let (mut orders, mut changes) = (self.topology.layout_changes(), self.signals.changes());
@@ -418,7 +416,7 @@ impl Replica {
             }
             let is_gone = tokio::select! {
                 ordered = orders.changed() => ordered.is_err(),
-                // Every verdict is a change, so listen for them only after an order.
+                // `changes` fires on every verdict, so listen only once there is an order.
                 changed = changes.changed(), if is_told() => changed.is_err(),
                 () = self.wait_out(), if is_told() => false,
             };
@@ -436,7 +434,7 @@ impl Replica {
         pipeline.is_some_and(|pipeline| pipeline.may_release(open_bytes, now))
     }
 
-    /// Stops executing commands in this epoch. Released replies can still leave.
+    /// Stops executing commands in this epoch. Released replies are still sent.
     fn end_epoch(&self) {
         self.state.borrow_mut().abandon_script();
         if let Some(pipeline) = self.state.borrow_mut().pipeline.as_deref_mut() {
@@ -466,7 +464,7 @@ impl Replica {
         self.signals.notify_change();
     }
 
-    /// Follows from the end of the released epoch: all of its records are committed, so the image matches the log.
+    /// Becomes a follower at the end of the released epoch. All of its records are committed, so the image matches the log.
     fn follow_from_here(&self) {
         {
             let mut state = self.state.borrow_mut();

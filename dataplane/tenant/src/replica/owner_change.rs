@@ -1,11 +1,9 @@
-//! Change of the owner of a shard: clients wait instead of getting an error.
-//! Guarantees that a request which nobody can answer now, but an owner soon will, waits unexecuted at its connection. Then the owner
-//! answers it, or a node that knows the owner redirects the client. If nothing changes for two leases, the client gets an error with
-//! the reason. FAILOVER of Redis pauses clients in the same way. Leaves to [`tenure_ownership::life`] which requests wait, and
-//! for how long.
+//! Owner changes: clients wait for the next owner instead of getting an error, as during FAILOVER in Redis.
+//! Guarantees that such a request waits unexecuted at its connection, until the new owner runs it or the client is redirected. After two
+//! leases without progress it fails with the reason. Leaves to [`tenure_ownership::life`] which requests wait, and for how long.
 //!
-//! Clients that came by the stable address of a standalone cluster know no redirections. They are disconnected instead, and reach the
-//! primary when they connect again. Before a planned change, `vacate` has sent them away.
+//! Clients of the stable address of a standalone cluster can't follow redirects. They are disconnected instead, and reach the primary when
+//! they reconnect. Before a planned change, `vacate` drains them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -29,12 +27,11 @@ pub(crate) struct OwnerChange {
 }
 
 impl OwnerChange {
-    /// Whether a request waits.
     pub(super) fn has_waiting(&self) -> bool {
         !self.waiting.borrow().is_empty()
     }
 
-    /// Wakes the client once its request doesn't have to wait any more.
+    /// Wakes the client when the wait for an owner ends.
     pub(crate) fn wake_when_ready(&self, client: &Rc<Client>) {
         self.waiting.borrow_mut().insert(client.id, Rc::clone(client));
         self.has_waiting.notify_one();
@@ -50,7 +47,7 @@ pub(super) async fn wake_waiting(replica: &Replica) -> Infallible {
             tokio::select! {
                 _ = changes.changed() => {}
                 _ = observations.changed() => {}
-                // Neither end of a wait sends a notification.
+                // Neither the end of a wait-out nor the timeout sends a notification.
                 () = replica.wait_out() => {}
                 () = tokio::time::sleep(left) => {}
             }
@@ -61,12 +58,12 @@ pub(super) async fn wake_waiting(replica: &Replica) -> Infallible {
 }
 
 impl Replica {
-    /// Whether a change of the owner has begun a moment ago, even if it is complete.
+    /// Whether an owner change began recently, even if it is already complete.
     pub(crate) fn has_recent_change(&self) -> bool {
         self.life.get().waits_until(self.clock().boot()).is_some()
     }
 
-    /// Sends away the clients that can't stay during a change. Returns when none of them is likely to send another request.
+    /// Drains the clients that must reconnect for a change. Returns when they are quiet, or at the drain timeout.
     pub(crate) async fn vacate(&self, change: Change) -> Vacated<'_> {
         let runs_script = || self.state.borrow().script.is_some();
         self.frontend.vacate(change, || self.awaits_owner(), runs_script).await
@@ -77,7 +74,7 @@ impl Replica {
         self.wait_left().is_some()
     }
 
-    /// Whether a new client that was forwarded here may stay. If not, the node that forwards it finds the next owner.
+    /// Whether a new forwarded client is accepted. If not, the forwarding node looks for the next owner.
     pub(crate) fn accept_forwarded(&self) -> bool {
         // The clients of a cluster that can sleep are offered to all replicas.
         let (status, stays_awake) = (self.status(), self.sleeps_after().is_none());
@@ -85,7 +82,7 @@ impl Replica {
             && self.frontend.accept_forwarded()
     }
 
-    /// Returns the time for which new requests wait at most, or `None` if they don't.
+    /// Returns the time until waiting requests time out, or `None` if requests don't wait.
     fn wait_left(&self) -> Option<Duration> {
         let now = self.clock().boot();
         let until = self.life.get().waits_until(now)?;

@@ -15,11 +15,11 @@ use crate::relay::has_follower;
 /// Minimum interval between two searches for a replica.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Pause after readers were sent away, which doubles until the primary has none. They come back if their node can't reach the replica.
+/// Backoff after readers were drained. Doubles until the primary has none, because they return if their node can't reach the replica.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
-/// Sends readers away from the primary when a replica can serve them. Otherwise each failover would leave them there. Never returns.
+/// Drains readers from the primary once a replica can serve them. Otherwise they would stay there after a failover. Never returns.
 pub(super) async fn shed_readers(replica: &Replica) -> Infallible {
     let (mut observed, mut pause) = (replica.signals.observations(), PAUSE_MIN);
     loop {
@@ -43,7 +43,7 @@ pub(super) async fn shed_readers(replica: &Replica) -> Infallible {
 }
 
 impl Replica {
-    /// Returns what a new client at the replica's own address has connected to. In doubt that is the primary.
+    /// Returns the role that a new direct client is assumed to expect. In doubt, the primary.
     pub(crate) fn endpoint(&self) -> Endpoint {
         let owns = self.phase().owns() || self.phase().is_taking_over();
         if owns || self.goes_first() || self.is_named_primary() {
@@ -53,10 +53,10 @@ impl Replica {
         }
     }
 
-    /// Whether a new client of the reader URL may stay. If not, the node that forwards it tries the next replica.
+    /// Whether a new client of the reader URL is accepted. If not, the forwarding node tries the next replica.
     pub(crate) fn accept_reader(&self) -> bool {
         let is_fresh = self.staleness().is_some_and(|time| time < STALENESS_MAX);
-        // The primary may not know the new copy of a move before the move ends, so WAIT would not ask it.
+        // The primary may not know the target of a move until the move ends, so WAIT would not cover it.
         let is_covered = self.topology().was_settled() && self.offset() >= self.frontend.acks.promised.get();
         let serves_soon = || self.phase().is_resting() || self.status().serves_soon();
         (is_fresh && is_covered || serves_soon()) && self.frontend.accept_forwarded()

@@ -13,7 +13,7 @@ pub(crate) struct Reporting {
     /// See [`slots_crossed_at`](crate::messages::ReplicaReport::slots_crossed_at).
     pub(super) slots_crossed_at: Cell<Option<WallTime>>,
     pub(super) has_settled: Cell<bool>,
-    /// Memory that a child in a resharding would need at least, if it has refused to load its keys. Otherwise 0.
+    /// Minimum memory that a child needs, if its inherited keys don't fit. Otherwise 0.
     pub(super) needed_bytes: Cell<usize>,
     /// Problem that keeps the replica from serving, described for an operator.
     pub(super) trouble: RefCell<Option<String>>,

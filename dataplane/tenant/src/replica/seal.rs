@@ -1,6 +1,6 @@
-//! End of a shard in a resharding: when its owner seals it, and what its replicas do afterwards. A retired replica does the same.
-//! Guarantees that the seal of the first parent decides. Only that one waits for the control plane. The other owners seal when they have
-//! read it in the log, so either all slots pass to the children or none. Leaves to `own` how the seal is written.
+//! Sealing of a parent in a resharding: when its owner seals, and how sealed or retired replicas behave.
+//! Guarantees that all slots pass to the children, or none: the seal of the first parent is the commit point. Only that parent waits for
+//! the control plane. The others seal after reading its seal in the log. Leaves to `own` how the seal is written.
 
 use std::time::Duration;
 
@@ -17,14 +17,14 @@ use super::{Refusal, Replica};
 use crate::batches::Batches;
 use crate::topology::Moved;
 
-/// Pause between two looks at the first parent while its seal is expected. Grows with the time that it takes.
+/// Limits of the interval at which the first parent is polled for its seal. The interval grows with the wait.
 const PAUSE_MIN: Duration = Duration::from_millis(4);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// Maximum time that a seal waits for a moment without a running script, which would be rolled back.
+/// Maximum wait for a running script before a seal. The script is then rolled back.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Resolves when the owner has to seal its stream and can, with the plan of the resharding. Not before `from`.
+/// Resolves with the plan ID when the owner must seal its stream and is able to. Not before `from`.
 pub(super) async fn seal_due(replica: &Replica, from: Instant) -> u64 {
     sleep_until(from).await;
     let mut orders = replica.topology.layout_changes();
@@ -56,7 +56,7 @@ pub(super) async fn seal_due(replica: &Replica, from: Instant) -> u64 {
     }
 }
 
-/// Returns the plan of a stream's seal, if its last record is one and the log returns it.
+/// Returns the plan ID in a stream's seal. `None` if the last record is no seal, or can't be read.
 async fn seal_of(replica: &Replica, stream: StreamId) -> Option<u64> {
     let last = describe(replica, stream).await.tail?;
     let batch = Batches::of(stream).reported(&*replica.services.log, last).await.ok()?;
@@ -64,7 +64,7 @@ async fn seal_of(replica: &Replica, stream: StreamId) -> Option<u64> {
 }
 
 impl Replica {
-    /// Whether the owner can seal now: all earlier leases have expired, and the log has space. `waited`: time since it had to.
+    /// Whether the owner can seal now: all earlier leases have expired, and the log accepts writes. `waited`: time since it was due.
     fn can_seal(&self, waited: Duration) -> bool {
         let state = self.state.borrow();
         let is_quiet = state.script.is_none() || waited > SCRIPT_TIMEOUT;
@@ -76,33 +76,32 @@ impl Replica {
         self.phase() == Phase::Sealed
     }
 
-    /// Whether a resharding in progress replaces the shard.
+    /// Whether the shard is a parent in the current resharding.
     pub(super) fn is_parent(&self) -> bool {
         let layout = self.topology.layout();
         layout.resharding.is_some() && layout.shards.iter().any(|shard| shard.stream == self.stream())
     }
 
-    /// Whether the layout has the replica only for the clients that still know its address.
+    /// Whether the replica is retired: it only serves clients that still know its address.
     pub(crate) fn is_retired(&self) -> bool {
         let layout = self.topology.layout();
         layout.retired_on(self.stream(), self.config.node).is_some()
     }
 
-    /// Whether the replica is retired, and its shard goes on elsewhere.
+    /// Whether the replica is retired, but its shard still exists on other nodes.
     pub(super) fn has_left_shard(&self) -> bool {
         let layout = self.topology.layout();
         self.is_retired() && layout.live_shards().any(|shard| shard.stream == self.stream())
     }
 
-    /// Whether the address of this sealed replica stands for no shard.
+    /// Whether the address of this sealed replica maps to no shard.
     pub(super) fn is_spare(&self) -> bool {
         let cluster = self.cluster();
         let own = cluster.retired_on(self.stream(), self.config.node);
         own.is_some_and(|own| own.slots.is_empty())
     }
 
-    /// Returns the redirection of a command without keys that this sealed replica can't answer: to the shard that it stands for, or else to
-    /// the first one.
+    /// Returns a sealed replica's redirect for a command without keys: to the shard that its address maps to, or else to the first shard.
     pub(crate) fn redirection(&self) -> Refusal {
         let cluster = self.cluster();
         let own = cluster.retired_on(self.stream(), self.config.node);
@@ -110,8 +109,7 @@ impl Replica {
         Refusal::Sealed(Moved::text(slot.and_then(|slot| Moved::of(slot, &cluster))).into())
     }
 
-    /// Whether the shard has slots now. Others have no metrics: they would look like shards without a primary, and their keys would count
-    /// twice.
+    /// Whether the shard currently has slots. Others export no metrics: they would appear to lack a primary, and keys would count twice.
     pub(crate) fn has_slots(&self) -> bool {
         let layout = self.topology.layout();
         let pending = layout.resharding.iter().filter(|resharding| !resharding.is_sealing);
@@ -131,7 +129,7 @@ impl Replica {
         }
     }
 
-    /// Drops the data, and from now on leaves all clients to the successor or to other nodes.
+    /// Enters the sealed phase: drops the data, and passes clients to the successor or redirects them to other nodes.
     pub(super) fn redirect_clients(&self) {
         if self.is_sealed() {
             return;

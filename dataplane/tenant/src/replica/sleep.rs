@@ -1,7 +1,7 @@
-//! Sleep of an idle cluster: its replicas drop their data, and load it again for the next data command.
-//! Guarantees that connections stay open throughout, that requests on data wait, and that a replica loads nothing without room on its node.
-//! Sleep adds nothing to the log's protocol: the owner releases its epoch as in a handover, and nobody takes that until it is wanted.
-//! The time from that release until the shard has a primary again is called its rest. Leaves to `idle` when a cluster is idle.
+//! Sleep of an idle cluster: its replicas drop their data, and reload them for the next data command.
+//! Guarantees that connections stay open, that data commands wait, and that a replica loads only after its node has reserved the memory.
+//! Sleep adds nothing to the log protocol: the owner releases its epoch as in a handover, and no replica takes over until it is needed.
+//! A shard is *resting* from that release until it has a primary again. Leaves idle detection to `idle`.
 //!
 //! ```text
 //!   Primary ──idle──▶ release ──▶ Asleep ──wanted──▶ room ──▶ load ──▶ fence ──▶ Primary
@@ -27,13 +27,13 @@ use super::loading::Progress;
 use crate::messages::Notice;
 use crate::relay::is_unreachable;
 
-/// Maximum time for which a replica is kept while it sleeps without a connection. Long enough for a last scrape of its metrics.
+/// Maximum delay before a sleeping replica without connections becomes dormant. Long enough for a last metrics scrape.
 const UNUSED_MAX: Duration = Duration::from_secs(60);
 
-/// Time for which the result of a probe counts.
+/// Time for which the result of a probe is cached.
 const PROBE_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Notifications of a replica that can sleep.
+/// Notifications and probe state of a replica that can sleep.
 #[derive(Debug, Default)]
 pub(super) struct Sleep {
     probed_at: Cell<Option<Instant>>,
@@ -42,7 +42,7 @@ pub(super) struct Sleep {
 }
 
 impl Sleep {
-    /// Returns a receiver that is notified when the replica is wanted while asleep, and when its phase changes.
+    /// Returns a receiver that is notified of phase changes, and of activity while the replica is asleep.
     pub(super) fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
@@ -51,13 +51,12 @@ impl Sleep {
         self.changed.send_replace(());
     }
 
-    /// Whether the result of the last probe still counts.
     pub(super) fn has_probed(&self) -> bool {
         self.probed_at.get().is_some_and(|at| at.elapsed() < PROBE_AGE_MAX)
     }
 }
 
-/// Resolves when the log shows a released epoch that nobody wants.
+/// Resolves when the log shows a released epoch, the cluster is idle, and no handover is pending.
 pub(super) async fn sleep_due(replica: &Replica) {
     let mut observed = replica.signals.observations();
     loop {
@@ -76,7 +75,7 @@ pub(super) async fn sleep_due(replica: &Replica) {
     }
 }
 
-/// Resolves when the replica is awake and has room for its data.
+/// Resolves when the replica is awake, and the node has reserved its memory.
 pub(super) async fn wake(replica: &Replica) {
     if replica.phase().is_asleep() {
         tokio::select! {
@@ -101,7 +100,7 @@ pub(super) async fn wake(replica: &Replica) {
     replica.advance(Event::GotRoom);
 }
 
-/// Resolves when a replica has to wake. One that has just started also does for a status that [`sleep_due`] has let pass.
+/// Resolves when the replica must wake: on activity, or on a polled status for which [`sleep_due`] did not resolve.
 async fn wanted(replica: &Replica) {
     let (mut layouts, mut changes) = (replica.topology.layout_changes(), replica.sleep.changes());
     let mut observed = replica.signals.observations();
@@ -114,7 +113,7 @@ async fn wanted(replica: &Replica) {
     }
 }
 
-/// Reports the progress of a replica that wakes, and the end of its rest. Never returns.
+/// Tracks each wake-up: reports loading progress, and the moment at which the shard has a primary again. Never returns.
 pub(super) async fn end_rests(replica: &Replica) -> Infallible {
     let mut changes = replica.sleep.changes();
     loop {
@@ -128,7 +127,7 @@ pub(super) async fn end_rests(replica: &Replica) -> Infallible {
     }
 }
 
-/// Returns when the rest has ended, or the replica is asleep.
+/// Returns when the shard has a primary again, or the replica is no longer waking.
 async fn await_primary(replica: &Replica) {
     let (mut changes, mut observed) = (replica.signals.changes(), replica.signals.observations());
     let (began, mut progress) = (Instant::now(), None);
@@ -139,18 +138,18 @@ async fn await_primary(replica: &Replica) {
         }
         if replica.is_served_elsewhere() == Some(true) && step != Step::Owning {
             replica.frontend.note_demotion();
-            // Reads at this replica wait until it has loaded.
+            // Stay in this phase while clients read from this replica, so that their reads wait until it has loaded.
             let loads = replica.standing() == Standing::Loading && !phase.lacks_room();
             if !(loads && replica.frontend.has_replica_clients()) {
                 return replica.advance(Event::ServedElsewhere);
             }
         }
         let loaded = replica.state.borrow().loading.as_ref().and_then(Progress::loading);
-        // To read a damaged snapshot again is no progress.
+        // Rereading a damaged snapshot doesn't count as progress.
         if std::mem::replace(&mut progress, loaded) != loaded && phase.obstacle().is_none() {
             replica.advance(Event::Progressed);
         }
-        // The end of the wait changes the report.
+        // The report changes when requests time out.
         replica.reporting.news.note_activity();
         tokio::select! {
             _ = changes.changed() => {}
@@ -161,8 +160,8 @@ async fn await_primary(replica: &Replica) {
     }
 }
 
-/// Checks on request that the last primaries of the cluster can be reached, and names other replicas in place of those that can't. No
-/// failover happens during sleep, so cluster clients would be sent to a lost node for ever. Never returns.
+/// Probes the last known primaries on request, and replaces unreachable ones with other replicas in the slot map. There is no failover
+/// during sleep, so cluster clients would otherwise be redirected to a dead node for ever. Never returns.
 async fn answer_probes(replica: &Replica) -> Infallible {
     loop {
         replica.sleep.probe_wanted.notified().await;
@@ -188,29 +187,29 @@ async fn answer_probes(replica: &Replica) -> Infallible {
 }
 
 impl Replica {
-    /// Whether the replica rests, and takes the shard before the others because the clients come here.
+    /// Whether the replica is resting and has priority for the takeover, because clients connect here.
     pub(crate) fn goes_first(&self) -> bool {
         let clients = self.phase().clients();
         clients.is_some_and(|clients| clients == Clients::Forwarded || self.is_named_primary())
     }
 
-    /// Whether the layout for clients has this replica as the primary.
+    /// Whether the slot map names this replica as the primary.
     pub(super) fn is_named_primary(&self) -> bool {
         self.cluster().shard(self.stream()).map(|shard| shard.primary) == Some(self.config.node)
     }
 
-    /// Whether the replica goes first, and is on its way to the shard.
+    /// Whether the replica has priority, and is loading without an obstacle.
     pub(super) fn loads_first(&self) -> bool {
         self.goes_first() && self.phase().obstacle().is_none() && self.standing() == Standing::Loading
     }
 
-    /// Returns the status and the rank by which a replica decides on a takeover. After sleep the time counts from the end of its loading,
-    /// or from the end of the idleness if it had not seen the release yet.
+    /// Adjusts the status and the rank for a takeover after sleep. The takeover delay then counts from the end of loading, not from the
+    /// release. For a replica that had not fallen asleep yet, it counts from the start of the new activity.
     pub(super) fn after_rest(&self, mut status: StreamStatus, rank: u32) -> (StreamStatus, u32) {
         let is_released = status.description.ownership.is_some_and(|current| current.released);
         let ready_at = match (self.phase(), self.phase().follower()) {
             (Phase::Waking(..), Some(follower)) if self.goes_first() => Some(follower.since),
-            // A replica that a reader has woken is ahead of the one with the clients of the URL, which therefore gets twice as long to load.
+            // A replica woken by a reader has a head start. It waits for its load time again, so that the one with URL clients can win.
             (Phase::Waking(_, Wake::Unowned(_, began)), Some(follower)) => {
                 Some(follower.since.saturating_add(follower.since.elapsed_since(began)))
             }
@@ -234,7 +233,7 @@ impl Replica {
         self.sleep.probe_wanted.notify_one();
     }
 
-    /// Notes a client of the URL. Returns whether the replica rests, and may become the primary.
+    /// Records a client of the URL. Returns whether the replica is resting, and so may become the primary.
     pub(super) fn note_forwarded(&self) -> bool {
         if self.is_served_elsewhere() == Some(true) {
             return false;
@@ -243,7 +242,7 @@ impl Replica {
         self.phase().is_resting()
     }
 
-    /// Returns the kind of the clients that are connected now.
+    /// Returns the kind of the connected clients.
     pub(super) fn connected(&self) -> Clients {
         let clients = self.frontend.clients.list();
         match clients.iter().any(|client| client.is_forwarded_to_primary()) {
@@ -252,7 +251,7 @@ impl Replica {
         }
     }
 
-    /// Resolves when the replica has slept for as long again as it was idle, or for a minute.
+    /// Resolves when the replica has been asleep for `sleep_after`, or for [`UNUSED_MAX`] if that is shorter.
     pub(crate) async fn slept(&self) {
         let mut changes = self.sleep.changes();
         loop {
@@ -267,7 +266,7 @@ impl Replica {
         }
     }
 
-    /// Drops the data, frees the room, and stops asking the log.
+    /// Drops the data, frees the memory reservation, and stops polling the log.
     pub(super) fn fall_asleep(&self) {
         info!(replica = ?self, "falling asleep");
         self.advance(Event::Unwanted(self.connected()));
@@ -278,11 +277,11 @@ impl Replica {
         self.services.node.tell(Notice::FreeRoom(self.stream()));
         self.reporting.note_trouble(None);
         self.signals.observed.send_replace(None);
-        // This may have cancelled a probe for which they wait.
+        // Falling asleep may have cancelled a probe that clients wait for.
         self.frontend.clients.wake_all();
     }
 
-    /// Frees the interpreter of a replica that is asleep without clients. Connected ones may rely on its scripts: see `client/quirks.rs`.
+    /// Frees the interpreter of a sleeping replica without clients. Connected clients may rely on its scripts: see `client/quirks.rs`.
     pub(crate) fn forget_scripts_if_unused(&self) {
         if self.frontend.clients.len() == 0 && self.phase().is_resting() && self.phase().is_asleep() {
             self.scripts.unload();

@@ -1,7 +1,7 @@
 //! Succession: a child in a resharding takes over the address of an older replica on its worker, with all connections.
-//! Guarantees that one replica at a time serves the frontend that the two share, and that the successor neither follows nor owns its shard
-//! before. For clients it is a change of the role: they keep their login, subscriptions, tracking and scripts. Leaves to the control
-//! plane which replicas have the same address, and to `worker/hosting` their order.
+//! Guarantees that only one of the two serves their shared frontend at a time, and that the successor neither follows nor owns its shard
+//! until it has the address. Clients see a role change, and keep their login, subscriptions, tracking and scripts. Leaves to the control
+//! plane which replicas share an address, and to `worker/hosting` their start order.
 //!
 //! ```text
 //!   predecessor   serves ──────────▶ sealed ─┐ passed on
@@ -26,20 +26,20 @@ use super::Replica;
 use crate::frontend::Offset;
 use crate::layout::ShardLayout;
 
-/// Time from the start of a switch for which requests for the successor wait at its address.
+/// Timeout of requests that wait for the successor, counted from the start of the switch.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Number of earlier shards that an address remembers.
 const FORMER_MAX: usize = 16;
 
-/// Relation of a replica to its address.
+/// State of a replica in the succession at its address.
 #[derive(Default)]
 pub(super) struct Succession {
     state: RefCell<State>,
     changed: Notify,
-    /// Time at which a child has learned that the parents are being sealed.
+    /// Time at which a child learned that its parents are being sealed.
     switch_began_at: Cell<Option<Instant>>,
-    /// Streams that the address had before, the newest first.
+    /// Streams previously served at the address, newest first.
     former: RefCell<Vec<StreamId>>,
 }
 
@@ -50,7 +50,7 @@ enum State {
     /// The replica serves the address. Followed by `Expects`.
     #[default]
     Holds,
-    /// The same, while this successor waits. Followed by `PassedOn`, or by `Holds` if that one withdraws.
+    /// The replica serves the address, and this successor waits for it. Followed by `PassedOn`, or by `Holds` if the successor withdraws.
     Expects(Rc<Replica>),
     /// This successor has the address. Final.
     PassedOn(Rc<Replica>),
@@ -58,7 +58,7 @@ enum State {
     Withdrawn,
 }
 
-/// Replica that serves an address, whichever that is at the moment. For tasks that outlast a succession.
+/// Handle to the replica that currently serves an address. For tasks that outlive a succession.
 #[derive(Clone)]
 pub(crate) struct Incumbent(RefCell<Rc<Replica>>);
 
@@ -67,7 +67,7 @@ impl Incumbent {
         Self(RefCell::new(Rc::clone(first)))
     }
 
-    /// Returns the replica. A task that keeps it also keeps all of its successors alive.
+    /// Returns the current replica. Holding on to it keeps all of its successors alive.
     pub(crate) fn get(&self) -> Rc<Replica> {
         let mut known = self.0.borrow_mut();
         while let Some(next) = known.successor() {
@@ -76,14 +76,14 @@ impl Incumbent {
         Rc::clone(&known)
     }
 
-    /// Like [`Replica::metered`]. The tenant isn't billed for the time in which a client `is_stranger`.
+    /// Like [`Replica::metered`], but the tenant isn't billed while `is_stranger` is true.
     pub(crate) async fn metered<F: Future>(&self, is_stranger: impl Fn() -> bool, future: F) -> F::Output {
         let mut future = pin!(future);
         poll_fn(|cx| self.get().meter(&is_stranger, || future.as_mut().poll(cx))).await
     }
 }
 
-/// Notes the start of the switch when the layout shows it, and ends the wait of requests at [`SWITCH_TIMEOUT`]. Never returns.
+/// Records the start of the switch when the layout shows it, and wakes waiting requests after [`SWITCH_TIMEOUT`]. Never returns.
 pub(super) async fn watch_switch(replica: &Replica) -> Infallible {
     let mut layouts = replica.topology.layout_changes();
     while !replica.holds_address() {
@@ -104,10 +104,10 @@ pub(super) async fn watch_switch(replica: &Replica) -> Infallible {
     pending().await
 }
 
-/// Resolves when a replica that has loaded its data holds its address. Takes that from a predecessor which can't reach its seal.
+/// Resolves when a loaded replica holds its address. Forces the succession if the predecessor has failed, and can't read its seal.
 pub(super) async fn claim_address(replica: &Replica) {
     while let Some(before) = replica.predecessor() {
-        // The data of a child shows that its own parents are sealed. Another stranded shard may still need this replica for its seal.
+        // A loaded child proves only that its own parents are sealed. Any other stranded predecessor may still be needed to seal its shard.
         let slots = |of: &Replica| of.topology.desired_shard(of.stream(), ShardLayout::slot_set);
         let has_seal = slots(replica)
             .zip(slots(&before))
@@ -126,13 +126,13 @@ pub(super) async fn claim_address(replica: &Replica) {
 }
 
 impl Replica {
-    /// Whether the replica serves its frontend. No other one may touch that.
+    /// Whether the replica serves the frontend. Only the holder may touch the frontend.
     pub(crate) fn holds_address(&self) -> bool {
         matches!(*self.succession.state.borrow(), State::Holds | State::Expects(_))
     }
 
-    /// Whether the clients that another node forwards to this stream belong here. That node may know of a switch earlier than this one, or
-    /// may have missed whole reshardings.
+    /// Whether this replica accepts clients that were forwarded to this stream. The forwarding node may be ahead of this one in a switch,
+    /// or may have missed whole reshardings.
     pub(crate) fn answers_for(&self, stream: StreamId) -> bool {
         stream == self.stream()
             || self.succession.former.borrow().contains(&stream)
@@ -177,7 +177,7 @@ impl Replica {
         }
     }
 
-    /// Resolves if the log loses records after a parent has passed its address on. The seal may be among them, so it has to start again.
+    /// Resolves if the log loses records after a parent has passed its address on. The seal may be lost too, so the parent must restart.
     pub(crate) async fn lost_seal(&self) {
         self.passed_on().await;
         match self.is_retired() {
@@ -193,7 +193,7 @@ impl Replica {
         before.pass_on_if_due();
     }
 
-    /// Leaves the address to the predecessor, if that still has it. Returns whether it has.
+    /// Cancels a pending succession, so that the predecessor keeps the address. Returns whether one was pending.
     pub(crate) fn withdraw(&self) -> bool {
         let Some(before) = self.predecessor() else {
             return false;
@@ -204,7 +204,7 @@ impl Replica {
         true
     }
 
-    /// Notes that the parents of this child are being sealed.
+    /// Records that the parents of this child are being sealed.
     pub(super) fn note_switch(&self) {
         let began_at = &self.succession.switch_began_at;
         began_at.update(|known| known.or_else(|| Some(Instant::now())));
@@ -212,8 +212,7 @@ impl Replica {
         self.predecessor().inspect(|before| before.pass_on_if_due());
     }
 
-    /// Whether a request for this slot waits for the successor. Nodes that have switched send their clients here, and must not get them
-    /// back.
+    /// Whether a request for this slot waits for the successor. Clients redirected here by nodes that have switched must not be sent back.
     pub(crate) fn awaits_successor(&self, slot: Slot) -> bool {
         self.expected_successor().is_some_and(|next| {
             let began_at = next.succession.switch_began_at.get();
@@ -228,7 +227,7 @@ impl Replica {
             == Some(true)
     }
 
-    /// Passes the address on if the replica is sealed. One that was retired earlier waits for the switch, which may be cancelled.
+    /// Passes the address on if the replica is sealed. A retired replica waits for the switch, because the resharding may be cancelled.
     pub(super) fn pass_on_if_due(&self) {
         let has_switched = |next: &Rc<Self>| !self.is_retired() || next.succession.switch_began_at.get().is_some();
         let next = self.expected_successor();

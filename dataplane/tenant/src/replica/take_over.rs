@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Pause before another attempt to create a stream while the log group is full.
 const PAUSE_WHILE_FULL: Duration = Duration::from_secs(10);
 
-/// Interval of status requests during a handover.
+/// Poll interval during a handover.
 const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Epoch that was granted to this replica.
@@ -114,7 +114,7 @@ async fn settle<T, R>(replica: &Replica, call: impl Fn() -> Reply<T, R>) -> Resu
 }
 
 impl Replica {
-    /// Resolves when a status that is reported from now on calls for a takeover.
+    /// Resolves when a new poll result calls for a takeover.
     pub(super) async fn next_takeover(&self) -> Takeover {
         let mut observed = self.signals.observed.subscribe();
         loop {
@@ -130,8 +130,7 @@ impl Replica {
         }
     }
 
-    /// Returns the time until the status must be requested again at the latest: until the owner has been silent for long enough, or a short
-    /// interval during a handover.
+    /// Returns the maximum delay until the next poll: until a takeover is allowed, or a short interval during a handover.
     pub(super) fn due_in(&self, status: &StreamStatus) -> Option<Duration> {
         let silence = match self.decide(status) {
             Some(Decision::FollowFor(silence)) => Some(silence),
@@ -195,7 +194,7 @@ impl Replica {
         Some(nominate::decide(&candidate, &status))
     }
 
-    /// Whether a node that starts has nothing to wait for here.
+    /// Whether this replica lets a starting node become ready.
     pub(crate) fn is_settled(&self) -> bool {
         self.status().is_settled(self.is_served_elsewhere())
     }

@@ -1,9 +1,8 @@
 //! Adding and removing the replicas of a worker.
-//! Guarantees that a removed replica closes its port at once, acknowledges executed writes, releases its epoch and closes its connections,
-//! each within a limited time, before it is dropped. A replica that sleeps and has no connection
-//! is dropped, too, and the node is told.
-//! A successor starts after the replica that holds its address. When the holder stops, the other one starts again.
-//! Leaves to the tenant which replicas run on which worker, and that there is at most one of a stream.
+//! Guarantees that a removed replica closes its port at once. Before it is dropped, it acknowledges executed writes, releases its epoch and
+//! closes its connections, each with a timeout. A sleeping replica without connections is dropped too, and the node is notified.
+//! A successor starts after its predecessor. When the holder of an address stops, the other replica at that address restarts.
+//! Leaves to the tenant which replicas run on which worker, and that a stream has at most one.
 
 #[cfg(test)]
 mod tests;
@@ -41,8 +40,7 @@ use crate::session::Table;
 use crate::topology::Topology;
 use crate::watchdog::Watched;
 
-/// Timeout for the release of an epoch when a replica stops. Longer than the waits for its clients, its verdicts and the answer to the
-/// release.
+/// Timeout for a stopping replica to release its epoch. Longer than the client drain, the wait for verdicts and the release together.
 const EPOCH_RELEASE_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Pause before another attempt to start a replica.
@@ -60,7 +58,7 @@ pub(super) struct Hosting {
     clusters: BTreeMap<ClusterName, Cluster>,
     running: BTreeMap<StreamId, RunningReplica>,
     tasks: JoinSet<StreamId>,
-    /// Replicas that lack their predecessor or file descriptors, or that start again once they have ended.
+    /// Replicas waiting to start: for their predecessor, for file descriptors, or for their previous instance to end.
     waiting: Vec<ToHost>,
     news: Rc<News>,
     reporter: Rc<Reporter>,
@@ -94,7 +92,7 @@ struct RunningReplica {
     cluster: ClusterName,
     /// `None` if the replica is being removed.
     restart: Option<Restart>,
-    /// Entrance of a replica that stops because it is unused.
+    /// Entrance of a replica that is becoming dormant.
     entrance: Rc<Cell<Option<Entrance>>>,
     stop: watch::Sender<bool>,
     address: Rc<AddressTasks>,
@@ -102,7 +100,7 @@ struct RunningReplica {
     hosted: Arc<Hosted>,
 }
 
-/// Listener and relay of an address. They end with the replica that holds it last.
+/// Listener and relay of an address. They end with its last holder.
 #[derive(Default)]
 struct AddressTasks {
     stop: watch::Sender<bool>,
@@ -110,14 +108,14 @@ struct AddressTasks {
     next_port: Rc<Cell<Option<Port>>>,
 }
 
-/// Parts of a [`ToHost`] that outlast its restarts.
+/// Parts of a [`ToHost`] that survive restarts.
 struct Restart {
     listener: Option<Arc<std::net::TcpListener>>,
     hosted: Arc<Hosted>,
 }
 
 impl RunningReplica {
-    /// Takes what is needed to start the replica again. `None` if it is being removed.
+    /// Takes the parts needed to restart the replica. `None` if it is being removed.
     fn again(&mut self, clusters: &BTreeMap<ClusterName, Cluster>) -> Option<ToHost> {
         let config = &clusters.get(&self.cluster)?.config;
         config.hosted(self.replica.stream(), self.restart.take()?)
@@ -180,7 +178,7 @@ impl Hosting {
         }
     }
 
-    /// Starts a replica, or lets it wait for what it lacks.
+    /// Starts a replica, or adds it to `waiting`.
     pub(super) fn host(&mut self, hosted: ToHost) {
         let (shard, process) = (&hosted.shard.name, Arc::clone(&self.shared.process));
         let node = process.settings.node;
@@ -209,7 +207,7 @@ impl Hosting {
             hosted,
         } = hosted;
         let key = ClusterName::of(&config.layout);
-        // A worker gets no changes of a cluster whose replicas here are all on their way out.
+        // The cached configuration may be outdated: a worker gets no updates for a cluster whose replicas are all stopping.
         if (self.clusters.get(&key)).is_some_and(|known| !Arc::ptr_eq(&known.config, &config)) {
             self.configure(Arc::clone(&config));
         }
@@ -264,7 +262,7 @@ impl Hosting {
                 Rc::clone(&returned),
             );
             move |entrance| {
-                // First, so that no report lacks the replica.
+                // Report it as dormant before it stops, so that no report omits it.
                 shared.node.tell(Notice::Dormant(replica.report()));
                 returned.set(Some(entrance));
                 stops.iter().for_each(|stop| _ = stop.send_replace(true));
@@ -404,7 +402,7 @@ impl Hosting {
     }
 
     fn drop_replica(&mut self, stream: StreamId) {
-        // Only a predecessor whose seal may be lost ends by itself.
+        // A replica ends without a stop only if it is a predecessor whose seal may be lost.
         if let Some(lost) = self.running.get(&stream).filter(|ended| !*ended.stop.borrow()) {
             let address = Rc::clone(&lost.address);
             self.restart(|other| Rc::ptr_eq(&other.address, &address));

@@ -91,7 +91,7 @@ pub(super) fn too_large<'v>(view: &'v View, cluster: &Cluster) -> Vec<(&'v Shard
     });
     let lacks = |(shard, replica): (&'v Shard, &'v Replica)| {
         let bytes = lacking.entry(replica.node).or_default();
-        // However little it counts while it sleeps, it must be able to wake.
+        // A sleeping replica counts for less memory, but must still fit when it wakes.
         let node_bytes = view.node(replica.node).map_or(0, |node| node.memory_bytes);
         *bytes = view.reserved_bytes(shard).saturating_sub(node_bytes).max(*bytes);
         let before = std::mem::replace(bytes, bytes.saturating_sub(view.promised_bytes(shard)));
@@ -139,7 +139,7 @@ pub(super) fn removals(view: &View, cluster: &Cluster) -> Vec<Write> {
         if surplus.iter().any(|replica| replica.node == shard.preferred) {
             (next.preferred, next.give_up) = (best.node, None);
         }
-        // Also if it is unchanged, so that this conflicts with a concurrent order to hand over.
+        // Write the row even if it is unchanged, so that this conflicts with a concurrent handover order.
         writes.extend((!surplus.is_empty()).then(|| Write::shard(next)));
     }
     if !writes.is_empty() {

@@ -330,7 +330,7 @@ impl<'a> Adoption<'a> {
                 key_pem: tls.key_pem.clone(),
             })
         });
-        // A resharding that has switched does so again.
+        // A resharding that has already switched repeats the switch.
         let resharding = match &stored.resharding {
             Some(stored) => Some(Resharding {
                 phase: if stored.is_sealing {
@@ -397,7 +397,7 @@ impl<'a> Adoption<'a> {
             writes.extend(removal(view, cluster, gone));
             writes.push(Write::DeleteShard(gone.id, gone.revision));
         }
-        // Moments before a resharding that the database has missed cannot be restored, so any depth that is not in use will do.
+        // Points in time before a resharding that the database missed can't be restored, so any unused depth will do.
         let unused = view
             .all_shards_of(cluster.id)
             .map(|row| row.lineage.depth + 1)
@@ -436,7 +436,7 @@ impl<'a> Adoption<'a> {
                     .flat_map(|shard| self.shard(cluster, shard, lineage, &older, holders)),
             );
         }
-        // A row whose port a child has now is deleted for that, and for its own shard.
+        // A replica may be deleted twice: because a child has its port, and with its own shard. Keep one deletion.
         let mut deleted = BTreeSet::new();
         writes
             .retain(|write| !matches!(write, Write::DeleteReplica(shard, node, _) if !deleted.insert((*shard, *node))));

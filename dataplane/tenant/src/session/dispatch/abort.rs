@@ -1,5 +1,5 @@
-//! Requests of a client whose transaction is still open when a planned change can wait no longer.
-//! Guarantees that none of them reads or changes data. Leaves to the connection to end when the transaction has.
+//! Requests of a client whose transaction is still open when the drain for a planned change times out.
+//! Guarantees that none of them reads or changes data. Leaves to the connection to close once the transaction has ended.
 //!
 //! Closing at once would be wrong: libraries send the rest of a transaction on their next connection, without its WATCH or MULTI.
 

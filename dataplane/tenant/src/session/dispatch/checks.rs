@@ -167,7 +167,7 @@ impl Dispatch<'_, '_> {
             .map(|queued| queued.slots)
             .fold(KeySlots::None, KeySlots::and);
         self.routes.check_together(all)?;
-        // A sealed replica has no better address for a command without keys, and would hide the redirection of a later one.
+        // A sealed replica can only guess the redirect for a command without keys. That would hide the redirect of a later command.
         let is_sealed = self.replica.is_sealed();
         for queued in queue
             .iter()
