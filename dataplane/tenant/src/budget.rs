@@ -166,7 +166,7 @@ pub(crate) struct Budget {
     /// Permits to load a snapshot.
     pub(crate) loads: Semaphore,
     /// Permit to check a snapshot before sleep. Separate, so that waking shards never wait for these checks.
-    pub(crate) rehearsals: Semaphore,
+    pub(crate) reload_checks: Semaphore,
     /// Permits to send a change of users to the control plane.
     pub(crate) user_changes: Semaphore,
 }
@@ -218,7 +218,7 @@ impl Budget {
             uncommitted_bytes: share(&pools.uncommitted_bytes),
             quotas,
             loads: Semaphore::new(LOADS_MAX),
-            rehearsals: Semaphore::new(1),
+            reload_checks: Semaphore::new(1),
             user_changes: Semaphore::new(USER_CHANGES_MAX),
         })
     }

@@ -165,7 +165,7 @@ impl Listener {
         let (frontend, this) = (Rc::clone(&self.replica.get().frontend), Rc::new(self));
         tokio::select! {
             () = this.serve_until(port, stop) => {}
-            never = frontend.see_off(|| this.replica.get().awaits_owner()) => match never {},
+            never = frontend.drain_clients(|| this.replica.get().awaits_owner()) => match never {},
             never = frontend.expire_users() => match never {},
             never = frontend.follow_lease(&this.node.users_lease) => match never {},
         }

@@ -193,7 +193,7 @@ async fn keep_links<F: Future<Output = Infallible>>(
 }
 
 /// Announces activity to the other replicas of the cluster. Not retried: a replica that misses it gets the next announcement.
-pub(crate) async fn tell_use(replica: &Replica) {
+pub(crate) async fn announce_activity(replica: &Replica) {
     let tell = async |peer: Peer| drop(peer.call(replica, IN_USE).await);
     futures::stream::iter(peers_in(replica, replica.cluster().live_shards()))
         .for_each_concurrent(CALLS_MAX, tell)

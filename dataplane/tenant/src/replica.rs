@@ -222,7 +222,7 @@ impl Replica {
             access_log: RefCell::default(),
         });
         replica.apply_limits();
-        parts.predecessor.inspect(|before| replica.line_up_behind(before));
+        parts.predecessor.inspect(|before| replica.become_successor_of(before));
         replica
     }
 

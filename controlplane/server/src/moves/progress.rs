@@ -14,14 +14,14 @@ use crate::waits::{ROLLOUT_TIMEOUT, is_lost, not_following, not_loaded, not_star
 pub(crate) fn plan(view: &View) -> Vec<Change> {
     let added = view.replicas_in_focus().filter(|replica| replica.replaces.is_some());
     let moves = added.filter_map(|new| Some(step(view, view.shard(new.shard)?, new)?.1));
-    let orders = view.shards_in_focus().filter(|shard| is_order_over(view, shard));
+    let orders = view.shards_in_focus().filter(|shard| is_order_obsolete(view, shard));
     let orders = orders.map(|shard| vec![Write::shard(withdrawn(view, shard))]);
     let changes = moves.chain(orders).filter(|writes| !writes.is_empty());
     changes.map(|writes| Change { writes }).collect()
 }
 
 /// Whether a handover order is obsolete: it was carried out, the shard is asleep, or the target is down.
-fn is_order_over(view: &View, shard: &Shard) -> bool {
+fn is_order_obsolete(view: &View, shard: &Shard) -> bool {
     shard.give_up.is_some_and(|ordered| {
         let is_over = view.owned(shard).is_some_and(|(epoch, _)| epoch > ordered);
         (is_over || view.is_asleep(shard) || !view.is_alive(shard.preferred)) && !is_failing_over(view, shard)

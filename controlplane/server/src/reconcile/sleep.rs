@@ -23,12 +23,12 @@ pub(super) fn plan(view: &View) -> Vec<Change> {
     let live = replicas.iter().filter(|(node, _)| view.is_alive(**node));
     // One at a time, because each move needs the next generation.
     Vec::from_iter(
-        live.filter_map(|(node, replicas)| relief(view, view.node(*node)?, replicas))
+        live.filter_map(|(node, replicas)| plan_move(view, view.node(*node)?, replicas))
             .take(1),
     )
 }
 
-fn relief(view: &View, node: &Node, replicas: &[&Replica]) -> Option<Change> {
+fn plan_move(view: &View, node: &Node, replicas: &[&Replica]) -> Option<Change> {
     let stays = |replica: &&Replica| replica.state == ReplicaState::Wanted && view.successor_of(replica).is_none();
     let staying = || {
         let replicas = replicas.iter().copied().filter(stays);

@@ -237,8 +237,8 @@ impl Status {
 
     /// Whether the replica is reported as waking: nothing prevents loading, and requests have not timed out.
     pub fn is_waking(&self) -> bool {
-        let is_on_its_way = matches!(self.phase, Phase::Waking(..)) && self.phase.obstacle().is_none();
-        is_on_its_way && self.is_changing && self.standing != Standing::Primary
+        let is_unobstructed = matches!(self.phase, Phase::Waking(..)) && self.phase.obstacle().is_none();
+        is_unobstructed && self.is_changing && self.standing != Standing::Primary
     }
 
     /// Returns the standing for readiness checks of clients. Hides brief loading, because clients send no commands to a loading node.
@@ -298,7 +298,7 @@ impl Status {
             Standing::Replica if self.facts.is_stale => Unavailable::Lapsed,
             Standing::Primary | Standing::Replica | Standing::Sealed => Unavailable::NoPrimary,
             Standing::Loading | Standing::Asleep | Standing::Lapsed | Standing::Outdated | Standing::Broken => {
-                self.lack()
+                self.unavailable()
             }
         }
     }
@@ -402,16 +402,16 @@ impl Status {
             | Standing::Asleep
             | Standing::Lapsed
             | Standing::Outdated
-            | Standing::Broken => Admit::Refuse(self.lack()),
+            | Standing::Broken => Admit::Refuse(self.unavailable()),
         }
     }
 
     fn admit_session(&self, request: &Request) -> Admit {
         let has = |flags| request.flags.has(flags);
         // Allows PING from subscribers and pools. Even without data, the replica delivers messages and redirects or holds requests.
-        let is_in_touch = request.is_subscriber || self.phase.is_close() || self.standing == Standing::Sealed;
+        let answers_ping = request.is_subscriber || self.phase.is_close() || self.standing == Standing::Sealed;
         let is_allowed = match self.standing {
-            _ if has(Flags::ALLOW_SUBSCRIBED) && is_in_touch => true,
+            _ if has(Flags::ALLOW_SUBSCRIBED) && answers_ping => true,
             _ if self.shown() == Standing::Asleep && !request.uses_data() => true,
             Standing::Primary => true,
             Standing::Loading | Standing::Asleep => has(Flags::LOADING),
@@ -425,12 +425,12 @@ impl Status {
         match is_allowed {
             true => Admit::Run,
             false if self.standing == Standing::Sealed => Admit::Redirect,
-            false => Admit::Refuse(self.lack()),
+            false => Admit::Refuse(self.unavailable()),
         }
     }
 
     /// Returns the reason why the replica serves no data.
-    fn lack(&self) -> Unavailable {
+    fn unavailable(&self) -> Unavailable {
         match (self.phase, self.phase.obstacle()) {
             (Phase::Stopped(Why::Outdated), _) | (_, Some(Obstacle::NewerSnapshot)) => Unavailable::Outdated,
             (Phase::Stopped(Why::Deleted), _) => Unavailable::Deleted,

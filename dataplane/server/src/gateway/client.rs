@@ -229,7 +229,7 @@ impl Connected {
             let (node, known, is_reader) = (self.node, &self.known, self.is_reader);
             let must_end = move |now: &Location| match is_reader {
                 true => !now.exists_for(true),
-                false => !now.may_be_on(node) && !now.still_sleeps_as_at(known),
+                false => !now.may_be_on(node) && !now.may_sleep_unchanged_since(known),
             };
             tokio::select! {
                 () = self.route.forward(&counters) => {}

@@ -460,7 +460,7 @@ impl Location {
     }
 
     /// Whether a connection may stay on any node: the cluster can sleep, and its primary has not changed since `connected`.
-    pub(super) fn still_sleeps_as_at(&self, connected: &Self) -> bool {
+    pub(super) fn may_sleep_unchanged_since(&self, connected: &Self) -> bool {
         self.exists() && self.sleeps && self.primary == connected.primary
     }
 

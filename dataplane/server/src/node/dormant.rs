@@ -190,7 +190,7 @@ impl Inventory {
                     })
                 };
                 self.node.tenants.services.reports.change_dormant(stream, settled);
-                replica.has_rested = true;
+                replica.is_known_asleep = true;
             }
             None => replica.entrance.needed.notify_one(),
         }

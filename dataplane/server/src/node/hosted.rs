@@ -63,7 +63,7 @@ pub(super) struct HostedReplica {
     listener: Option<Arc<Bound>>,
     pub(super) identity: Identity,
     /// Whether being dormant implies that its shard is asleep. False until the replica has run, or the log has confirmed that.
-    pub(super) has_rested: bool,
+    pub(super) is_known_asleep: bool,
     keeper: Option<Task>,
 }
 
@@ -161,7 +161,7 @@ impl Inventory {
             entrance,
             listener,
             identity: identity.clone(),
-            has_rested: false,
+            is_known_asleep: false,
             keeper: None,
         };
         self.replicas.insert(stream, replica);
@@ -211,11 +211,13 @@ impl Inventory {
         let listener = replica.listener.as_ref().map(|bound| Arc::clone(&bound.0));
         let running = (self.clusters.get(&replica.identity.cluster).ok_or(Undelivered::Busy)).and_then(|cluster| {
             let cluster = (&cluster.layout, &cluster.plugins[..]);
-            self.node.tenants.host(cluster, stream, listener, replica.has_rested)
+            self.node
+                .tenants
+                .host(cluster, stream, listener, replica.is_known_asleep)
         });
         replica.entrance.set(running.as_ref().ok().cloned());
         let ended = running?.ended;
-        replica.has_rested = true;
+        replica.is_known_asleep = true;
         self.unchecked.remove(&stream);
         Ok(ended)
     }

@@ -69,7 +69,7 @@ impl Involved {
     pub(crate) fn tell(&mut self, number: u64, now: Instant) -> Option<Push> {
         let (client, info) = (&self.client, self.client.info.borrow());
         let wanted = info.wanted_notifications()?;
-        if !info.follows_moving() || client.is_told() || client.must_end().is_some() {
+        if !info.follows_moving() || client.got_moving() || client.must_end().is_some() {
             return None;
         }
         let address = client.via.get()?.address.as_deref().filter(|_| wanted.has_address);
@@ -87,13 +87,13 @@ impl Involved {
     }
 
     /// Updates the activity of a draining client. Returns the reason to close its connection now, if any.
-    pub(crate) fn look_at(&mut self, now: Instant) -> Option<End> {
+    pub(crate) fn check_drain(&mut self, now: Instant) -> Option<End> {
         let client = &self.client;
         let (info, age) = (client.info.borrow(), now.duration_since(self.since));
         if self.activity != client.activity() || info.input_bytes > 0 {
             (self.activity, self.quiet_at) = (client.activity(), self.quiet_at.max(now + QUIET));
         }
-        match client.is_told() {
+        match client.got_moving() {
             _ if age >= MOVE_TIMEOUT => Some(End::SentAway),
             true => self.is_quiet(now).then_some(End::Leaving),
             false if age >= DRAIN_TIMEOUT => Some(End::Aborting),
@@ -114,7 +114,7 @@ impl Involved {
 
 impl Client {
     /// Whether it got MOVING, and is still connected.
-    pub(crate) fn is_told(&self) -> bool {
+    pub(crate) fn got_moving(&self) -> bool {
         self.departure.get() == Departure::Told
     }
 

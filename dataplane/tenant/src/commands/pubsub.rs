@@ -119,7 +119,7 @@ pub(super) const RELAY: SessionCommand = SessionCommand::new(RELAY_SPEC, |call| 
         return Err(SessionError::WrongRelaySecret);
     }
     if &call.args[3] == IN_USE {
-        call.replica.hear_use();
+        call.replica.note_remote_activity();
     }
     if [IN_USE, PROBE].contains(&&call.args[3]) {
         call.reply.array(1);

@@ -87,7 +87,7 @@ impl Frontend {
     }
 
     /// Notifies and closes the clients that a change affects. Never returns.
-    pub(crate) async fn see_off(&self, awaits_owner: impl Fn() -> bool) -> Infallible {
+    pub(crate) async fn drain_clients(&self, awaits_owner: impl Fn() -> bool) -> Infallible {
         loop {
             self.vacating.has_involved.notified().await;
             while !self.vacating.involved.borrow().is_empty() {
@@ -174,7 +174,7 @@ impl Frontend {
                 Departure::None | Departure::FailingOver | Departure::Left => End::SentAway,
             });
         }
-        self.end_waits();
+        self.unblock_draining();
     }
 
     /// Advances each client that a change affects. Returns whether a draining client may still send requests.
@@ -191,7 +191,7 @@ impl Frontend {
                     if let Some(moving) = involved.tell(number, now) {
                         push(moving);
                     }
-                    if let Some(end) = involved.look_at(now) {
+                    if let Some(end) = involved.check_drain(now) {
                         client.end(end);
                     }
                     is_busy |= !involved.is_quiet(now);
@@ -206,16 +206,16 @@ impl Frontend {
                 Departure::None | Departure::Leaving | Departure::Told | Departure::Left => false,
             }
         });
-        self.end_waits();
+        self.unblock_draining();
         is_busy
     }
 
     /// Unblocks the requests of draining clients.
-    fn end_waits(&self) {
+    fn unblock_draining(&self) {
         self.blocked
             .end_early(|request| match (request.has_keys(), request.has_timeout()) {
                 // After MOVING, the library waits for this reply before it reconnects.
-                (true, true) => request.client.is_told().then_some(Outcome::TimedOut),
+                (true, true) => request.client.got_moving().then_some(Outcome::TimedOut),
                 // Null is not a valid reply without a timeout, so the client is closed instead.
                 (true, false) => None,
                 (false, _) if self.may_await_replicas(&request.client) => None,

@@ -13,17 +13,17 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::Replica;
-use super::initial_data::{NoSnapshot, rehearse};
+use super::initial_data::{NoSnapshot, check_reload};
 use crate::error_chain;
 use crate::layout::limit;
-use crate::relay::tell_use;
+use crate::relay::announce_activity;
 
 /// Limits of the interval between activity checks, which is a tenth of `sleep_after`. A waking replica uses the minimum.
 pub(super) const TICK_MIN: Duration = Duration::from_millis(100);
 const TICK_MAX: Duration = Duration::from_secs(5);
 
 /// Maximum interval between two announcements of an active cluster.
-const TELL_INTERVAL_MAX: Duration = Duration::from_secs(30);
+const ANNOUNCE_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
 /// Backoff after a failed check that the shard can be reloaded. Doubles, because each check may read a whole snapshot.
 const RECHECK_AFTER_MIN: Duration = Duration::from_secs(1);
@@ -68,32 +68,32 @@ impl Use {
 }
 
 /// Tracks and announces the activity of a replica that can sleep, and meters its memory while it is awake. Never returns.
-pub(super) async fn track_use(replica: &Replica) -> Infallible {
+pub(super) async fn track_activity(replica: &Replica) -> Infallible {
     let (mut layouts, mut changes) = (replica.topology.layout_changes(), replica.sleep.changes());
-    let (mut told_at, mut is_untold) = (None, false);
+    let (mut announced_at, mut must_announce) = (None, false);
     loop {
         let (spec, began) = (replica.cluster().spec, Instant::now());
         let phase = replica.phase();
         let after = spec.sleep_after().filter(|_| !phase.is_asleep());
         let is_billed = replica.has_slots() && phase.obstacle().is_none();
         let pause = after.filter(|_| !phase.is_resting()).map_or(TICK_MIN, tick);
-        let telling = async {
+        let announcing = async {
             // Don't wake the others while this replica loads: they would compete for the shard and for the CPU.
-            let is_due = is_untold && !replica.loads_first();
+            let is_due = must_announce && !replica.loads_with_priority();
             let Some(after) = after.filter(|_| is_due) else { return };
-            is_untold = false;
+            must_announce = false;
             let interval = if phase.is_resting() {
                 TICK_MIN * 5
             } else {
-                tell_interval(after)
+                announce_interval(after)
             };
-            if !is_within(told_at.max(replica.used.heard_at.get()), interval) {
-                told_at = Some(Instant::now());
+            if !is_within(announced_at.max(replica.used.heard_at.get()), interval) {
+                announced_at = Some(Instant::now());
                 // Boxed, so that the task of every replica stays small.
-                Box::pin(tell_use(replica)).await;
+                Box::pin(announce_activity(replica)).await;
             }
         };
-        telling.await;
+        announcing.await;
         tokio::select! {
             () = sleep(pause), if after.is_some() => {}
             _ = layouts.changed() => {}
@@ -105,9 +105,9 @@ pub(super) async fn track_use(replica: &Replica) -> Infallible {
         let byte_hours = u128::from(spec.memory_bytes) * began.elapsed().as_millis() / 3_600_000;
         let billed = u64::try_from(byte_hours).ok().filter(|_| is_billed);
         replica.services.meter.memory_byte_hours.add(billed.unwrap_or(0));
-        if replica.used.is_new.take() || replica.is_held() {
+        if replica.used.is_new.take() || replica.has_work_in_progress() {
             replica.used.mark(&replica.used.own_at, after);
-            is_untold = true;
+            must_announce = true;
         }
     }
 }
@@ -119,7 +119,7 @@ pub(super) async fn idle(replica: &Replica, from: Instant) {
         until_idle(replica, true).await;
         tokio::select! {
             // Boxed, so that the task of every replica stays small.
-            () = Box::pin(could_wake(replica)) => if replica.is_idle() { return },
+            () = Box::pin(until_reloadable(replica)) => if replica.is_idle() { return },
             () = until_idle(replica, false) => {}
         }
     }
@@ -137,9 +137,9 @@ async fn until_idle(replica: &Replica, is_idle: bool) {
 }
 
 /// Resolves once a check shows that the shard can be reloaded. Reports the reason of failed checks meanwhile.
-async fn could_wake(replica: &Replica) {
+async fn until_reloadable(replica: &Replica) {
     let (report, mut pause) = (CannotWake(replica), RECHECK_AFTER_MIN);
-    while let Err(reason) = rehearse(replica).await {
+    while let Err(reason) = check_reload(replica).await {
         let why = error_chain(&reason);
         if !matches!(reason, NoSnapshot::Overtaken) && report.replace(Some(why.clone())).is_none() {
             warn!(?replica, why, "an idle shard stays awake, because it could not wake");
@@ -169,8 +169,8 @@ fn tick(after: Duration) -> Duration {
     (after / 10).clamp(TICK_MIN, TICK_MAX)
 }
 
-fn tell_interval(after: Duration) -> Duration {
-    (after / 10).min(TELL_INTERVAL_MAX)
+fn announce_interval(after: Duration) -> Duration {
+    (after / 10).min(ANNOUNCE_INTERVAL_MAX)
 }
 
 fn is_within(at: Option<Instant>, time: Duration) -> bool {
@@ -188,7 +188,7 @@ impl Replica {
     }
 
     /// Records an announcement of activity from another replica.
-    pub(crate) fn hear_use(&self) {
+    pub(crate) fn note_remote_activity(&self) {
         self.used.mark(&self.used.heard_at, self.sleeps_after());
         if self.phase().is_asleep() {
             self.sleep.notify();
@@ -218,7 +218,7 @@ impl Replica {
     /// Whether the replica is an idle primary. Never while the log refuses writes, because waking needs a fence.
     fn is_idle(&self) -> bool {
         // Announcements are rate-limited, so another replica may have had commands after its last one.
-        let is_unused = |after| !self.was_used_within(after, after + tell_interval(after) + tick(after));
+        let is_unused = |after| !self.was_used_within(after, after + announce_interval(after) + tick(after));
         let is_ordered = self
             .topology
             .desired_shard(self.stream(), |shard| shard.give_up.is_some());
@@ -235,11 +235,14 @@ impl Replica {
             heard_at,
             ..
         } = &self.used;
-        is_new.get() || is_within(own_at.get(), own) || is_within(heard_at.get(), of_others) || self.is_held()
+        is_new.get()
+            || is_within(own_at.get(), own)
+            || is_within(heard_at.get(), of_others)
+            || self.has_work_in_progress()
     }
 
     /// Whether work in progress keeps the replica awake without new commands.
-    fn is_held(&self) -> bool {
+    fn has_work_in_progress(&self) -> bool {
         let state = self.state.borrow();
         let is_lowering = state.image.options().memory_bytes_max > Some(limit(self.cluster().spec.memory_bytes));
         let has_work = is_lowering || state.script.is_some() || self.sampling_client.get().is_some();

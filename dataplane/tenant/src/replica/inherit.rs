@@ -235,7 +235,7 @@ impl<'h> Followed<'h> {
     fn set_close(&mut self, is_close: bool, replica: &Replica, behind: &Cell<usize>) {
         let was_close = std::mem::replace(&mut self.is_close, is_close);
         behind.update(|count| count + usize::from(was_close) - usize::from(is_close));
-        replica.note_following(behind.get() == 0);
+        replica.note_lag(behind.get() == 0);
     }
 
     /// Applies the next batch of records. Returns whether one arrived before the deadline.
@@ -304,7 +304,7 @@ impl<'h> Followed<'h> {
 
 impl Replica {
     /// Records whether the child is close to all of its parents. If so, they may redirect clients here at any moment.
-    fn note_following(&self, is_close: bool) {
+    fn note_lag(&self, is_close: bool) {
         if !is_close {
             return self.advance(Event::FarFromParents);
         }

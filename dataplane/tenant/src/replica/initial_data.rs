@@ -196,9 +196,9 @@ pub(super) async fn load(
 }
 
 /// Checks that [`load_initial_data`] would succeed now, and without waiting for the store. Reads the whole snapshot, but keeps no key.
-pub(super) async fn rehearse(replica: &Replica) -> Result<(), NoSnapshot> {
+pub(super) async fn check_reload(replica: &Replica) -> Result<(), NoSnapshot> {
     // The semaphore is never closed.
-    let _permit = replica.services.budget.rehearsals.acquire().await;
+    let _permit = replica.services.budget.reload_checks.acquire().await;
     let (own, log) = (
         Source::own(replica, Slots::of([])),
         describe(replica, replica.stream()).await,

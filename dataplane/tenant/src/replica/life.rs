@@ -14,13 +14,13 @@ use tracing::{error, info, warn};
 use super::follow::follow;
 use super::freshness::watch_freshness;
 use super::halted::Broken;
-use super::idle::track_use;
+use super::idle::track_activity;
 use super::invalidate::send_invalidations;
 use super::own::{Ended, own, stopped};
 use super::owner_change::wake_waiting;
 use super::readers::shed_readers;
 use super::renew::receive_renewals;
-use super::sleep::{end_rests, sleep_due, wake};
+use super::sleep::{sleep_due, track_wakeups, wake};
 use super::succession::watch_switch;
 use super::take_over::{create, take_over};
 use super::{Replica, State};
@@ -38,7 +38,7 @@ pub(crate) async fn run_replica(replica: Rc<Replica>, stop: watch::Receiver<bool
 }
 
 /// Runs the timers and links of the frontend, once the replica holds the address. Never returns.
-async fn tend_frontend(replica: &Replica) -> Infallible {
+async fn run_frontend(replica: &Replica) -> Infallible {
     replica.got_address().await;
     tokio::select! {
         never = Box::pin(collect_acks(replica)) => never,
@@ -52,12 +52,12 @@ async fn live(replica: Rc<Replica>, mut stop: watch::Receiver<bool>) {
         lived = run_until_retired(&replica, stop.clone()) => lived,
         never = wake_waiting(&replica) => match never {},
         never = receive_renewals(&replica) => match never {},
-        never = track_use(&replica) => match never {},
+        never = track_activity(&replica) => match never {},
         never = Box::pin(watch_switch(&replica)) => match never {},
         never = Box::pin(watch_freshness(&replica)) => match never {},
         never = Box::pin(shed_readers(&replica)) => match never {},
-        never = end_rests(&replica) => match never {},
-        never = tend_frontend(&replica) => match never {},
+        never = track_wakeups(&replica) => match never {},
+        never = run_frontend(&replica) => match never {},
     };
     if replica.holds_address() {
         replica.frontend.unpause();

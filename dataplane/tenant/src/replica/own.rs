@@ -406,19 +406,19 @@ impl Replica {
     async fn handover_ordered(&self, epoch: Epoch, from: Instant) {
         tokio::time::sleep_until(from).await;
         let (mut orders, mut changes) = (self.topology.layout_changes(), self.signals.changes());
-        let is_told = || {
+        let is_ordered = || {
             let gives_up = |shard: &ShardLayout| shard.give_up == Some(epoch) && shard.primary != self.config.node;
             self.topology.desired_shard(self.config.stream, gives_up) == Some(true)
         };
         loop {
-            if is_told() && self.standing() == Standing::Primary {
+            if is_ordered() && self.standing() == Standing::Primary {
                 return;
             }
             let is_gone = tokio::select! {
                 ordered = orders.changed() => ordered.is_err(),
                 // `changes` fires on every verdict, so listen only once there is an order.
-                changed = changes.changed(), if is_told() => changed.is_err(),
-                () = self.wait_out(), if is_told() => false,
+                changed = changes.changed(), if is_ordered() => changed.is_err(),
+                () = self.wait_out(), if is_ordered() => false,
             };
             if is_gone {
                 return std::future::pending().await;

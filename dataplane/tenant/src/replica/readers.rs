@@ -46,7 +46,7 @@ impl Replica {
     /// Returns the role that a new direct client is assumed to expect. In doubt, the primary.
     pub(crate) fn endpoint(&self) -> Endpoint {
         let owns = self.phase().owns() || self.phase().is_taking_over();
-        if owns || self.goes_first() || self.is_named_primary() {
+        if owns || self.has_takeover_priority() || self.is_named_primary() {
             Endpoint::Primary
         } else {
             Endpoint::Replica

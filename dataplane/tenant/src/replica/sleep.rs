@@ -114,7 +114,7 @@ async fn wanted(replica: &Replica) {
 }
 
 /// Tracks each wake-up: reports loading progress, and the moment at which the shard has a primary again. Never returns.
-pub(super) async fn end_rests(replica: &Replica) -> Infallible {
+pub(super) async fn track_wakeups(replica: &Replica) -> Infallible {
     let mut changes = replica.sleep.changes();
     loop {
         if let Phase::Waking(_, Wake::Unowned(..)) = replica.phase() {
@@ -188,7 +188,7 @@ async fn answer_probes(replica: &Replica) -> Infallible {
 
 impl Replica {
     /// Whether the replica is resting and has priority for the takeover, because clients connect here.
-    pub(crate) fn goes_first(&self) -> bool {
+    pub(crate) fn has_takeover_priority(&self) -> bool {
         let clients = self.phase().clients();
         clients.is_some_and(|clients| clients == Clients::Forwarded || self.is_named_primary())
     }
@@ -199,16 +199,16 @@ impl Replica {
     }
 
     /// Whether the replica has priority, and is loading without an obstacle.
-    pub(super) fn loads_first(&self) -> bool {
-        self.goes_first() && self.phase().obstacle().is_none() && self.standing() == Standing::Loading
+    pub(super) fn loads_with_priority(&self) -> bool {
+        self.has_takeover_priority() && self.phase().obstacle().is_none() && self.standing() == Standing::Loading
     }
 
     /// Adjusts the status and the rank for a takeover after sleep. The takeover delay then counts from the end of loading, not from the
     /// release. For a replica that had not fallen asleep yet, it counts from the start of the new activity.
-    pub(super) fn after_rest(&self, mut status: StreamStatus, rank: u32) -> (StreamStatus, u32) {
+    pub(super) fn adjust_for_wakeup(&self, mut status: StreamStatus, rank: u32) -> (StreamStatus, u32) {
         let is_released = status.description.ownership.is_some_and(|current| current.released);
         let ready_at = match (self.phase(), self.phase().follower()) {
-            (Phase::Waking(..), Some(follower)) if self.goes_first() => Some(follower.since),
+            (Phase::Waking(..), Some(follower)) if self.has_takeover_priority() => Some(follower.since),
             // A replica woken by a reader has a head start. It waits for its load time again, so that the one with URL clients can win.
             (Phase::Waking(_, Wake::Unowned(_, began)), Some(follower)) => {
                 Some(follower.since.saturating_add(follower.since.elapsed_since(began)))
@@ -225,7 +225,7 @@ impl Replica {
             return (status, rank);
         };
         status.last_request_age = status.last_request_age.min(ready_for);
-        (status, if self.goes_first() { 0 } else { rank + 1 })
+        (status, if self.has_takeover_priority() { 0 } else { rank + 1 })
     }
 
     /// Requests a probe of the primaries. All clients are woken afterwards.

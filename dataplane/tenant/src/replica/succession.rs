@@ -187,7 +187,7 @@ impl Replica {
     }
 
     /// Makes a new replica the successor of the one that holds its address.
-    pub(super) fn line_up_behind(self: &Rc<Self>, before: &Rc<Self>) {
+    pub(super) fn become_successor_of(self: &Rc<Self>, before: &Rc<Self>) {
         self.succession.set(State::Waits(Rc::downgrade(before)));
         before.succession.set(State::Expects(Rc::clone(self)));
         before.pass_on_if_due();

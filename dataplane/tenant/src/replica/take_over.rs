@@ -174,7 +174,7 @@ impl Replica {
                     shard.other_candidates(self.config.node, owner).any(is_older),
                 )
             })?;
-        let (status, rank) = self.after_rest(*status, rank);
+        let (status, rank) = self.adjust_for_wakeup(*status, rank);
         let since = if follower.is_heir {
             follower.since
         } else {

@@ -27,7 +27,7 @@ pub(crate) struct View {
     /// Shard of this node if it was replaced, without slots and other replicas.
     retired: Option<ShardLayout>,
     /// Whether this node is to be the primary when its shard has woken.
-    goes_first: bool,
+    has_takeover_priority: bool,
 }
 
 /// Node of a cluster. Hosts one shard.
@@ -58,7 +58,7 @@ impl View {
             topology: Rc::clone(replica.topology()),
             platform: replica.services.node.platform(),
             retired: retired.map(alone),
-            goes_first: replica.goes_first(),
+            has_takeover_priority: replica.has_takeover_priority(),
             cluster,
             shard: replica.config.shard_name.clone(),
             node: replica.config.node,
@@ -178,7 +178,7 @@ impl View {
     pub(crate) fn is_primary(&self, standing: Standing) -> bool {
         match standing {
             Standing::Primary | Standing::Sealed => true,
-            _ if self.goes_first => true,
+            _ if self.has_takeover_priority => true,
             Standing::Replica => false,
             Standing::Loading | Standing::Asleep | Standing::Lapsed | Standing::Outdated | Standing::Broken => {
                 self.own_shard().is_some_and(|shard| shard.primary == self.node)

@@ -116,12 +116,12 @@ async fn a_client_that_waits_or_is_in_a_transaction_keeps_the_cluster_awake() {
 async fn the_use_of_another_replica_keeps_a_primary_awake_and_wakes_it() {
     let (served, _peer) = sleepy(cluster()).await;
     for _ in 0..4 {
-        served.replica.hear_use();
+        served.replica.note_remote_activity();
         assert_eq!(after(&served, AFTER).await, Standing::Primary);
     }
     assert_eq!(served.replica.report().epoch, Epoch::new(1));
     assert_eq!(after(&served, AFTER).await, Standing::Asleep);
-    served.replica.hear_use();
+    served.replica.note_remote_activity();
     until(|| served.replica.standing() == Standing::Primary).await;
 }
 
@@ -162,7 +162,7 @@ async fn a_replica_that_hears_of_use_before_it_sees_the_release_leaves_the_shard
     served.fence_for(NodeId::new(9), Epoch::NONE).await;
     served.release_epoch().await;
     served.clock.advance(crate::testing::LEASE);
-    served.replica.hear_use();
+    served.replica.note_remote_activity();
     assert_eq!(after(&served, Duration::from_millis(300)).await, Standing::Replica);
     assert_eq!(
         after(&served, Duration::from_secs(1)).await,

@@ -240,7 +240,7 @@ impl Chaos {
                 self.pause_left = PAUSE_STEPS;
             }
             // The messages between the replicas are lost, but for these.
-            0..20 => self.nodes[at].replica.hear_use(),
+            0..20 => self.nodes[at].replica.note_remote_activity(),
             20..450 => self.operate(at),
             450..500 => self.read_replica(at),
             500..650 => on_machine.for_each(Node::renew),
