@@ -1,12 +1,12 @@
 //! Pipeline: the records of one epoch, from the turn that created them to their verdict.
-//! Guarantees that a record never changes after it was sealed. Only `Ok` and `Fenced` are final. After any other result, all records
+//! Guarantees that a record never changes after it was closed. Only `Ok` and `Fenced` are final. After any other result, all records
 //! are resent from the first one without a verdict. An answer to an older attempt counts only if it is final. A turn that is larger
-//! than a record is sealed slice by slice, as credit allows, and released with its last slice.
+//! than the limit is split into one record per slice, as credit allows, and released with its last slice.
 //! Only decides, and has no side effects: `commit` sends what it returns.
 //!
 //! ```text
-//!   turn's effects ──▶ close ──▶ seal, a slice at a time ──▶ in flight: │ sent in this attempt │ unsent │ ──▶ next_append
-//!                                                                       └── Ok: released ──▶ replies leave
+//!   turn's effects ──▶ close_turn ──▶ close_record per slice ──▶ in flight: │ sent in this attempt │ unsent │ ──▶ next_append
+//!                                                                           └── Ok: released ──▶ replies leave
 //! ```
 
 use std::collections::VecDeque;
@@ -66,18 +66,18 @@ pub struct Pipeline {
     slice_bytes_max: usize,
     lease: Lease,
     phase: Phase,
-    /// Last sealed position.
+    /// Position of the last closed record.
     tail: Option<Lsn>,
     chain: Chain,
     appended_bytes: u64,
     credit: Credit,
     /// Maximum for `appended_bytes` at the end of a single write, from the last renewal.
     write_limit_bytes: u64,
-    /// Closed turn that isn't completely sealed yet.
-    closed: Option<Closed>,
+    /// Closed turn with effects that are in no record yet.
+    closed: Option<ClosedTurn>,
     /// Ticket of the newest turn that was larger than a record.
     newest_large: Option<Ticket>,
-    in_flight: VecDeque<Sealed>,
+    in_flight: VecDeque<ClosedRecord>,
     in_flight_bytes: usize,
     /// Number of records in flight that were sent in this attempt.
     sent: usize,
@@ -131,9 +131,9 @@ pub enum Blocked {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Attempt(u64);
 
-/// Closed turn, whose effects are being sealed into records.
+/// Closed turn, whose effects are being sliced into records.
 #[derive(Debug)]
-struct Closed {
+struct ClosedTurn {
     slicing: Slicing,
     written_at: WallTime,
     pending: PendingTurn,
@@ -149,7 +149,7 @@ struct PendingTurn {
 }
 
 #[derive(Debug)]
-struct Sealed {
+struct ClosedRecord {
     lsn: Lsn,
     record: Record,
     /// Turn that this record completes. `None` if a later slice does.
@@ -296,7 +296,7 @@ impl Pipeline {
         }
     }
 
-    /// Returns the last sealed position.
+    /// Returns the position of the last closed record.
     pub fn position(&self) -> LogPosition {
         LogPosition {
             tail: self.tail,
@@ -316,7 +316,7 @@ impl Pipeline {
 
     /// Returns the size of the closed turns that have no verdict yet.
     pub fn unacknowledged_bytes(&self) -> usize {
-        self.in_flight_bytes + self.unsealed_bytes()
+        self.in_flight_bytes + self.unsliced_bytes()
     }
 
     /// Returns the time of the first attempt for each record that was released since the last call.
@@ -396,7 +396,7 @@ impl Pipeline {
         open_bytes < TURN_BYTES_MAX && self.may_write(open_bytes) && self.group_commit.waits(now)
     }
 
-    /// Whether there is credit for a write. `open_bytes`: the size of the open turn. Unsealed effects of a closed turn don't count: they
+    /// Whether there is credit for a write. `open_bytes`: the size of the open turn. Unsliced effects of a closed turn don't count: they
     /// wait for credit themselves.
     pub fn may_write(&self, open_bytes: usize) -> bool {
         self.credit_left(open_bytes) > CREDIT_RESERVE_BYTES
@@ -451,7 +451,7 @@ impl Pipeline {
     pub fn space_bytes(&self, open_bytes: usize) -> Option<usize> {
         let limit_bytes = self.write_limit_bytes.max(self.credit.limit_bytes());
         let free_bytes = usize::try_from(limit_bytes.saturating_sub(self.appended_bytes)).unwrap_or(usize::MAX);
-        let turn_bytes = free_bytes.saturating_sub(self.unsealed_bytes());
+        let turn_bytes = free_bytes.saturating_sub(self.unsliced_bytes());
         turn_bytes.max(self.slice_bytes_max).checked_sub(open_bytes)
     }
 
@@ -515,7 +515,7 @@ impl Pipeline {
         if !self.expects_credit() {
             return None;
         }
-        let next = self.in_flight.iter().find_map(|sealed| sealed.pending.as_ref());
+        let next = self.in_flight.iter().find_map(|entry| entry.pending.as_ref());
         self.large_write()
             .or(next.map(|pending| pending.ticket))
             .or((open_bytes > 0).then_some(self.ticket))
@@ -531,12 +531,12 @@ impl Pipeline {
         open_bytes == 0 && self.is_drained() && self.newest_large.map(Ticket::next) == Some(self.ticket)
     }
 
-    fn unsealed_bytes(&self) -> usize {
+    fn unsliced_bytes(&self) -> usize {
         self.closed.as_ref().map_or(0, |closed| closed.slicing.bytes_left())
     }
 
-    /// Whether the open turn can be closed: the previous one is completely sealed, and there is capacity in flight.
-    pub fn may_close(&self) -> bool {
+    /// Whether the open turn can be closed: the previous one is completely sliced, and there is capacity in flight.
+    pub fn may_close_turn(&self) -> bool {
         self.closed.is_none() && self.in_flight.len() < IN_FLIGHT_RECORDS_MAX
     }
 
@@ -546,8 +546,8 @@ impl Pipeline {
     }
 
     /// Closes the open turn with its effects, and starts the next one.
-    pub fn close(&mut self, effects: Vec<u8>, written_at: WallTime) {
-        self.closed = Some(Closed {
+    pub fn close_turn(&mut self, effects: Vec<u8>, written_at: WallTime) {
+        self.closed = Some(ClosedTurn {
             slicing: Slicing::of(effects, self.slice_bytes_max),
             written_at,
             pending: PendingTurn {
@@ -559,9 +559,9 @@ impl Pipeline {
         self.ticket = self.ticket.next();
     }
 
-    /// Whether the next slice of the closed turn can be sealed. The first slice always can: its turn was executed with credit, and one
+    /// Whether the next record of the closed turn can be closed. The first always can: its turn was executed with credit, and one
     /// record may exceed that. The others wait for credit.
-    fn may_seal(&self) -> bool {
+    fn may_close_record(&self) -> bool {
         let has_space = self.in_flight.len() < IN_FLIGHT_RECORDS_MAX && self.in_flight_bytes < BACKLOG_BYTES_MAX;
         let has_credit = self.credit_left(0) > 0;
         let closed = self.closed.as_ref();
@@ -571,12 +571,12 @@ impl Pipeline {
     /// Whether the rest of a turn waits for credit and no record is in flight whose verdict could bring some.
     #[inline]
     pub fn is_starved(&self) -> bool {
-        self.closed.is_some() && self.in_flight.is_empty() && !self.may_seal()
+        self.closed.is_some() && self.in_flight.is_empty() && !self.may_close_record()
     }
 
-    /// Seals the next slice of the closed turn, if possible. Returns `None` if the stream has no positions left.
-    pub fn seal(&mut self) -> Option<()> {
-        if !self.may_seal() {
+    /// Closes a record with the next slice of the closed turn, if possible. Returns `None` if the stream has no positions left.
+    pub fn close_record(&mut self) -> Option<()> {
+        if !self.may_close_record() {
             return Some(());
         }
         let Some(mut closed) = self.closed.take() else {
@@ -606,7 +606,7 @@ impl Pipeline {
             self.newest_large = Some(closed.pending.ticket);
             self.closed = Some(closed);
         }
-        self.in_flight.push_back(Sealed {
+        self.in_flight.push_back(ClosedRecord {
             lsn,
             record,
             pending,
@@ -620,14 +620,14 @@ impl Pipeline {
         let first = self.in_flight.get(self.sent)?.lsn;
         let mut records = Vec::new();
         let mut bytes = 0;
-        for sealed in self.in_flight.iter_mut().skip(self.sent).take(APPEND_RECORDS_MAX) {
-            bytes += sealed.record.payload.len();
+        for entry in self.in_flight.iter_mut().skip(self.sent).take(APPEND_RECORDS_MAX) {
+            bytes += entry.record.payload.len();
             if bytes > APPEND_BYTES_MAX && !records.is_empty() {
                 break;
             }
             // The lease counts from the first attempt, whichever succeeds.
-            sealed.first_sent.get_or_insert(now);
-            records.push(sealed.record.clone());
+            entry.first_sent.get_or_insert(now);
+            records.push(entry.record.clone());
         }
         self.sent += records.len();
         let Renew {
@@ -733,21 +733,21 @@ impl Pipeline {
         if self.lease.is_visible(now) {
             self.release(fenced.fence_lsn, false);
         }
-        let beyond = self.in_flight.iter().any(|sealed| Some(sealed.lsn) > fenced.fence_lsn);
+        let beyond = self.in_flight.iter().any(|entry| Some(entry.lsn) > fenced.fence_lsn);
         let is_retained = self.phase != Phase::Loading && !beyond && self.closed.is_none() && open_bytes == 0;
         is_retained.then_some(self.position())
     }
 
     fn release(&mut self, upto: Option<Lsn>, extend: bool) {
-        while let Some(sealed) = self.in_flight.pop_front_if(|sealed| Some(sealed.lsn) <= upto) {
+        while let Some(entry) = self.in_flight.pop_front_if(|entry| Some(entry.lsn) <= upto) {
             self.sent = self.sent.saturating_sub(1);
-            self.in_flight_bytes -= sealed.record.payload.len();
-            if let Some(first_sent) = sealed.first_sent.filter(|_| extend) {
+            self.in_flight_bytes -= entry.record.payload.len();
+            if let Some(first_sent) = entry.first_sent.filter(|_| extend) {
                 self.lease.extend(first_sent);
                 self.released_sent_at.push(first_sent);
             }
-            let Some(pending) = sealed.pending else {
-                self.progressed_at = sealed.first_sent;
+            let Some(pending) = entry.pending else {
+                self.progressed_at = entry.first_sent;
                 continue;
             };
             self.released = pending.ticket;

@@ -37,21 +37,21 @@ fn owner(wait_out: bool) -> Pipeline {
     pipeline
 }
 
-fn seal(pipeline: &mut Pipeline) -> Ticket {
+fn close_write(pipeline: &mut Pipeline) -> Ticket {
     let ticket = pipeline.open_ticket();
-    pipeline.close(b"x".to_vec(), WallTime::from_unix_millis(1));
-    pipeline.seal().unwrap();
+    pipeline.close_turn(b"x".to_vec(), WallTime::from_unix_millis(1));
+    pipeline.close_record().unwrap();
     ticket
 }
 
-/// Creates an owner with this credit that writes five bytes in slices of two, and has sealed as many of them as possible.
+/// Creates an owner with this credit that writes five bytes in slices of two, and has closed as many records as possible.
 fn owner_of_a_sliced_turn(credit_bytes: u64) -> (Pipeline, Ticket) {
     let mut pipeline = loading_owner_that_slices(false, 2);
     pipeline.loaded();
     pipeline.on_renewed(START, START, renewed(credit_bytes, u64::MAX));
     let ticket = pipeline.open_ticket();
-    pipeline.close(b"write".to_vec(), WallTime::from_unix_millis(1));
-    (0..5).for_each(|_| pipeline.seal().unwrap());
+    pipeline.close_turn(b"write".to_vec(), WallTime::from_unix_millis(1));
+    (0..5).for_each(|_| pipeline.close_record().unwrap());
     (pipeline, ticket)
 }
 
@@ -92,7 +92,7 @@ fn a_lease_counts_from_the_request_of_its_renewal() {
 #[test]
 fn an_old_answer_is_ignored_unless_it_is_a_verdict() {
     let mut pipeline = owner(false);
-    let ticket = seal(&mut pipeline);
+    let ticket = close_write(&mut pipeline);
     let first = pipeline.next_append(START).unwrap();
     let gap = || Err(CallError::Refused(Unsettled::Gap { tail: None }));
     assert_eq!(pipeline.on_answer(first.attempt, gap()), Step::Resend);
@@ -108,11 +108,11 @@ fn an_old_answer_is_ignored_unless_it_is_a_verdict() {
 fn a_resend_contains_the_same_records_even_if_new_ones_were_added() {
     let mut pipeline = owner(false);
     for _ in 0..3 {
-        seal(&mut pipeline);
+        close_write(&mut pipeline);
     }
     let first = pipeline.next_append(START).unwrap();
     pipeline.begin_attempt();
-    seal(&mut pipeline);
+    close_write(&mut pipeline);
     let second = pipeline.next_append(START).unwrap();
     assert_eq!(second.append.prev_lsn, first.append.prev_lsn);
     assert_eq!(second.append.records[..3], first.append.records[..]);
@@ -143,7 +143,7 @@ fn a_sliced_turn_is_released_with_its_last_slice() {
 
 #[test]
 fn the_first_slice_uses_the_credit_of_its_turn_and_the_others_wait_for_more() {
-    // A record is charged 64 bytes in addition to its payload. The next one can be sealed while any credit is left.
+    // A record is charged 64 bytes in addition to its payload. The next one can be closed while any credit is left.
     let (mut pipeline, ticket) = owner_of_a_sliced_turn(100);
     let sending = pipeline.next_append(START).unwrap();
     assert_eq!(sending.append.records.len(), 1);
@@ -151,11 +151,11 @@ fn the_first_slice_uses_the_credit_of_its_turn_and_the_others_wait_for_more() {
     pipeline.on_answer(sending.attempt, appended(1, 100));
     assert!(pipeline.is_starved() && !pipeline.is_drained());
     assert_eq!(modes(&pipeline, 0), [Mode::Starved; 2], "the log has no space");
-    pipeline.seal().unwrap();
+    pipeline.close_record().unwrap();
     assert!(pipeline.next_append(START).is_none());
     pipeline.on_renewed(START, START, renewed(1 << 20, u64::MAX));
     assert!(!pipeline.is_starved());
-    (0..2).for_each(|_| pipeline.seal().unwrap());
+    (0..2).for_each(|_| pipeline.close_record().unwrap());
     let sending = pipeline.next_append(START).unwrap();
     assert_eq!(
         (sending.append.prev_lsn, sending.append.records.len()),
@@ -178,7 +178,7 @@ fn after_a_large_write_others_can_fill_one_more_turn_and_reads_continue() {
 
 #[test]
 fn writes_wait_for_a_large_write_that_has_used_up_the_credit_and_reads_continue() {
-    // Just enough to seal the last slice.
+    // Just enough to close the last record.
     let (mut pipeline, ticket) = owner_of_a_sliced_turn(250);
     let sending = pipeline.next_append(START).unwrap();
     assert_eq!(sending.append.records.len(), 3);
@@ -246,10 +246,10 @@ fn a_write_larger_than_a_record_must_fit_the_free_space_of_the_log_or_the_credit
 fn records_in_flight_reduce_the_space_for_the_next_large_write() {
     let mut pipeline = loading_owner_that_slices(false, 10);
     pipeline.on_renewed(START, START, renewed(0, 200));
-    pipeline.close(vec![0; 60], WallTime::from_unix_millis(1));
+    pipeline.close_turn(vec![0; 60], WallTime::from_unix_millis(1));
     assert_eq!(pipeline.space_bytes(0), Some(140));
-    // 50 of 60 bytes are unsealed. The others are in a record, with a header of 9 bytes and a charge of 64.
-    pipeline.seal().unwrap();
+    // 50 of 60 bytes are unsliced. The others are in a record, with a header of 9 bytes and a charge of 64.
+    pipeline.close_record().unwrap();
     assert_eq!(pipeline.space_bytes(0), Some(67));
 }
 
@@ -274,7 +274,7 @@ fn the_starvation_timeout_counts_only_while_the_log_answers() {
 
 #[test]
 fn an_image_with_a_partially_committed_turn_is_not_kept() {
-    // Either some slices aren't sealed yet, or the fence lies between sealed ones.
+    // Either some slices are in no record yet, or the fence lies between their records.
     for (credit_bytes, fence_lsn, is_retained) in [(100, 1, false), (1 << 20, 2, false), (1 << 20, 3, true)] {
         let (mut pipeline, ticket) = owner_of_a_sliced_turn(credit_bytes);
         let position = pipeline.on_fenced(&fenced(fence_lsn), 0, START);
@@ -289,7 +289,7 @@ fn an_image_with_a_partially_committed_turn_is_not_kept() {
 fn a_fenced_owner_releases_no_replies_within_its_wait_out() {
     for (wait_out, released) in [(true, false), (false, true)] {
         let mut pipeline = owner(wait_out);
-        let ticket = seal(&mut pipeline);
+        let ticket = close_write(&mut pipeline);
         pipeline.on_fenced(&fenced(1), 0, START.saturating_add(Duration::from_millis(1)));
         assert_eq!(ticket.is_released(pipeline.released()), released);
     }
@@ -304,12 +304,12 @@ fn an_image_is_kept_only_if_it_is_complete_and_holds_only_committed_changes() {
         }
         // An owner that was about to release its epoch has the same image.
         pipeline.end();
-        seal(&mut pipeline);
+        close_write(&mut pipeline);
         pipeline.on_fenced(&fenced(fence_lsn), open_bytes, START).is_some()
     };
     assert!(is_retained(1, 0, true));
     assert!(!is_retained(0, 0, true), "a record after the fence");
-    assert!(!is_retained(1, 1, true), "unsealed effects");
+    assert!(!is_retained(1, 1, true), "unsliced effects");
     assert!(!is_retained(1, 0, false), "partially loaded");
 }
 
@@ -327,7 +327,7 @@ fn an_epoch_can_be_released_only_by_a_serving_owner_without_uncommitted_records(
         !pipeline.may_release(0, after(1200)),
         "the lease has expired, so it may have been fenced"
     );
-    assert!(!pipeline.may_release(1, START), "unsealed effects");
+    assert!(!pipeline.may_release(1, START), "unsliced effects");
     assert!(
         !serving(true).may_release(0, START),
         "an earlier owner may still answer"
@@ -336,7 +336,7 @@ fn an_epoch_can_be_released_only_by_a_serving_owner_without_uncommitted_records(
     assert!(pipeline.may_release(0, START) && pipeline.standing(START) == Standing::Loading);
     pipeline.resume();
     assert_eq!(pipeline.standing(START), Standing::Primary);
-    seal(&mut pipeline);
+    close_write(&mut pipeline);
     assert!(!pipeline.may_release(0, START), "a record without a verdict");
     let loading = loading_owner(false);
     assert!(!loading.may_release(0, START));
@@ -346,8 +346,8 @@ fn an_epoch_can_be_released_only_by_a_serving_owner_without_uncommitted_records(
 fn records_without_a_verdict_do_not_count_as_committed() {
     let mut pipeline = owner(false);
     assert_eq!(pipeline.committed(), None);
-    seal(&mut pipeline);
-    seal(&mut pipeline);
+    close_write(&mut pipeline);
+    close_write(&mut pipeline);
     assert_eq!(pipeline.committed(), None);
     let sending = pipeline.next_append(START).unwrap();
     pipeline.on_answer(sending.attempt, appended(1, 0));

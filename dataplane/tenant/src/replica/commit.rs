@@ -1,4 +1,4 @@
-//! Commits turns: seals their effects into records, sends these to the log, and processes the verdicts.
+//! Commits turns: closes records with their effects, sends these to the log, and processes the verdicts.
 //! Guarantees that effects are sent in the order of their turns, as soon as there is capacity in flight and no more turns are
 //! expected (see `group_commit` in `dataplane/ownership`). After a result that isn't final, all records without a verdict are resent in order after a pause.
 //! If the log is busy, they are resent only after all earlier appends were answered. Ends with the epoch. An epoch also ends when
@@ -117,11 +117,14 @@ pub(super) async fn commit(replica: &Replica) -> EpochEnd {
     }
 }
 
-/// Sends sealed records, the closed turn, and the open turn unless it `awaits_more`.
+/// Sends closed records, the closed turn, and the open turn unless it `awaits_more`.
 fn send(replica: &Replica, answers: &mut Answers, awaits_more: bool) -> Result<(), Broken> {
     while answers.len() < APPENDS_MAX {
         let (engine_version, clock) = (replica.config.engine_version, replica.clock());
-        replica.state.borrow_mut().seal(awaits_more, engine_version, clock)?;
+        replica
+            .state
+            .borrow_mut()
+            .close_record(awaits_more, engine_version, clock)?;
         // Read the clock before the append is sent: the lease counts from here.
         let now = clock.boot();
         let next = replica
@@ -208,25 +211,25 @@ impl State {
         pipeline.is_some_and(|pipeline| pipeline.awaits_more_turns(open_bytes, clock.boot()))
     }
 
-    /// Seals the next record if there is capacity: a slice of the closed turn, or the effects of the open turn unless it `awaits_more`.
-    fn seal(&mut self, awaits_more: bool, engine_version: EngineVersion, clock: &Clocks) -> Result<(), Broken> {
+    /// Closes the next record if there is capacity: a slice of the closed turn, or the effects of the open turn unless it `awaits_more`.
+    fn close_record(&mut self, awaits_more: bool, engine_version: EngineVersion, clock: &Clocks) -> Result<(), Broken> {
         let Some(pipeline) = self.pipeline.as_deref_mut() else {
             return Ok(());
         };
-        if !awaits_more && self.image.settled_bytes() > 0 && pipeline.may_close() {
+        if !awaits_more && self.image.settled_bytes() > 0 && pipeline.may_close_turn() {
             let written_at = self.written_at.max(self.image.now());
             self.written_by = self.written_by.max(engine_version);
             self.written_at = written_at;
             let (ticket, effects) = (pipeline.open_ticket(), self.image.take_effects());
             let was_full = effects.len() >= TURN_BYTES_MAX;
-            pipeline.close(effects, written_at);
+            pipeline.close_turn(effects, written_at);
             if was_full && let Some(waiting) = self.waiting.get_mut(&ticket) {
                 // Clients that found the turn full can continue now. They stay in the list, because some of them also wait for the verdict.
                 wake_longest_waiting_first(waiting);
             }
         }
-        let sealed = pipeline.seal().ok_or(Broken::NoPositionsLeft);
+        let closed = pipeline.close_record().ok_or(Broken::NoPositionsLeft);
         pipeline.note_awaited(clock.boot());
-        sealed
+        closed
     }
 }

@@ -166,8 +166,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "first-sending",
         file: "dataplane/ownership/src/pipeline.rs",
-        text: "sealed.first_sent.get_or_insert(now);",
-        without: "sealed.first_sent = Some(now);",
+        text: "entry.first_sent.get_or_insert(now);",
+        without: "entry.first_sent = Some(now);",
         target: "--package tenure-tenant --lib",
         test: "replica::tests::the_lease_counts_from_the_first_attempt_of_a_successful_append",
     },

@@ -361,7 +361,7 @@ impl World {
         self.until(|| self.replica.standing() == standing).await;
     }
 
-    /// Waits until the open turn was sealed.
+    /// Waits until the open turn was closed.
     pub(super) async fn until_sent(&self) {
         self.until(|| self.replica.state.borrow().image.effects_bytes() == 0)
             .await;
