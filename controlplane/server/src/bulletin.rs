@@ -150,7 +150,7 @@ impl Bulletin {
                 incarnation: INCARNATION,
                 under_lease: false,
                 prev_lsn: tail,
-                records: vec![draft.seal(Lsn::after(tail).ok_or("no positions are left")?, chain)],
+                records: vec![draft.close(Lsn::after(tail).ok_or("no positions are left")?, chain)],
             };
             if let AppendVerdict::Fenced(fenced) = log.append(append).await?.verdict {
                 return Err(fenced.to_string().into());

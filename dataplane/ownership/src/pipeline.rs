@@ -1,7 +1,7 @@
 //! Pipeline: the records of one epoch, from the turn that created them to their verdict.
 //! Guarantees that a record never changes after it was closed. Only `Ok` and `Fenced` are final. After any other result, all records
 //! are resent from the first one without a verdict. An answer to an older attempt counts only if it is final. A turn that is larger
-//! than the limit is split into one record per slice, as credit allows, and released with its last slice.
+//! than a record is sliced into several, as credit allows, and released with its last slice.
 //! Only decides, and has no side effects: `commit` sends what it returns.
 //!
 //! ```text
@@ -594,7 +594,7 @@ impl Pipeline {
             engine_version: self.engine_version,
             payload,
         };
-        let record = draft.seal(lsn, self.chain);
+        let record = draft.close(lsn, self.chain);
         (self.tail, self.chain) = (Some(lsn), record.chain);
         self.starved_since = None;
         self.appended_bytes += record.charged_bytes();

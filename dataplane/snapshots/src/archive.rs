@@ -240,7 +240,7 @@ mod tests {
                 engine_version: EngineVersion::new(1),
                 payload: Bytes::from_static(payload),
             };
-            records.push(draft.seal(lsn, chain));
+            records.push(draft.close(lsn, chain));
             chain = records.last().unwrap().chain;
         }
         Part {

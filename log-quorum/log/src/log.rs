@@ -43,7 +43,7 @@ pub type Reply<T, R> = BoxFuture<'static, Result<T, CallError<R>>>;
 pub trait Log: Send + Sync {
     /// Adds records after `prev_lsn`.
     ///
-    /// * Only the two [`AppendVerdict`]s are final. `Ok` covers every record that the sender sealed in this epoch up to its
+    /// * Only the two [`AppendVerdict`]s are final. `Ok` covers every record that the sender closed in this epoch up to its
     ///   position, also those that got no verdict of their own. After any error the sender goes back to its first record
     ///   without a verdict and sends the same bytes in order.
     /// * Must not answer `Ok` before the records are on the disks of a majority.

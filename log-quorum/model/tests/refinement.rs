@@ -74,7 +74,7 @@ impl Mirror {
     /// Repeats the step from `before` to `after`.
     fn follow(&mut self, step: Move, before: &State, after: &State) {
         match step {
-            Move::Execute(process) => self.seal(after, process),
+            Move::Execute(process) => self.close(after, process),
             Move::Commit => self.commit(&before.pending[0], after.log.len() > before.log.len()),
             Move::AnswerRenewal(process) => self.answer_renewal(before, process),
             Move::ReceiveFenced(process) => self.receive_fenced(before, process),
@@ -160,8 +160,8 @@ impl Mirror {
         }
     }
 
-    /// Seals the newest record of the process after the preceding one in its image.
-    fn seal(&mut self, after: &State, process: u8) {
+    /// Closes the newest record of the process after the preceding one in its image.
+    fn close(&mut self, after: &State, process: u8) {
         let image = &after.processes[usize::from(process)].image;
         let (newest, earlier) = image.split_last().expect("it has just executed");
         let previous = earlier
@@ -176,7 +176,7 @@ impl Mirror {
         };
         self.records.insert(
             newest.number,
-            draft.seal(position(image.len()).expect("it is not empty"), previous),
+            draft.close(position(image.len()).expect("it is not empty"), previous),
         );
     }
 

@@ -80,7 +80,7 @@ impl Mirror {
             engine_version: EngineVersion::new(1),
             payload: Bytes::new(),
         };
-        let record = draft.seal(Lsn::after(prev_lsn).expect("the stream is short"), previous);
+        let record = draft.close(Lsn::after(prev_lsn).expect("the stream is short"), previous);
         self.chains.push(record.chain);
         let append = Append {
             stream: STREAM,

@@ -140,7 +140,7 @@ async fn a_log_that_has_filled_disks_smaller_than_its_cap_frees_them_itself() {
         // Twice the size of the disks, of which nothing is needed for long.
         for stream in (0..68).map(|number| StreamId::new(GroupId::new(0), number)) {
             let owner = Owner::take(&log, stream, TenantId::new(1)).await;
-            let record = owner.seal(Lsn::FIRST, Chain::start_of(stream), vec![0; 256 << 10].into());
+            let record = owner.close(Lsn::FIRST, Chain::start_of(stream), vec![0; 256 << 10].into());
             answered(|| log.append(owner.appending(None, vec![record.clone()]))).await;
             while log.delete(Delete { stream }).await.is_err() {}
         }

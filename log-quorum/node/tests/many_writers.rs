@@ -173,7 +173,7 @@ impl Shard {
             if crowd.served.load(Ordering::Relaxed) == STREAMS {
                 return None;
             }
-            self.seal();
+            self.close();
         }
         let prev_lsn = Lsn::new(self.committed + self.sent as u64);
         let records = vec![self.unsettled[self.sent].clone()];
@@ -181,10 +181,10 @@ impl Shard {
         Some(self.owner.appending(prev_lsn, records))
     }
 
-    fn seal(&mut self) {
+    fn close(&mut self) {
         let lsn = Lsn::new(self.committed + self.unsettled.len() as u64 + 1).unwrap();
         let chain = self.unsettled.back().map_or(self.chain, |record| record.chain);
-        let record = self.owner.seal(lsn, chain, self.payload.clone());
+        let record = self.owner.close(lsn, chain, self.payload.clone());
         self.unsettled.push_back(record);
     }
 

@@ -101,12 +101,12 @@ impl Writer {
     }
 
     /// Creates the next record.
-    fn seal(&mut self, payload_bytes: usize) -> Record {
+    fn close(&mut self, payload_bytes: usize) -> Record {
         let lsn = Lsn::new(self.records.len() as u64 + 1).unwrap();
         let chain = self.records.last().map(|record| record.chain);
         let chain = chain.unwrap_or(Chain::start_of(self.owner.stream));
         let payload = Bytes::from(format!("{lsn:.>payload_bytes$}"));
-        let record = self.owner.seal(lsn, chain, payload);
+        let record = self.owner.close(lsn, chain, payload);
         self.records.push(record.clone());
         record
     }
@@ -118,7 +118,7 @@ impl Writer {
 
     async fn write_together(&mut self, records: usize, payload_bytes: usize) -> bool {
         let prev_lsn = Lsn::new(self.records.len() as u64);
-        let records = (0..records).map(|_| self.seal(payload_bytes)).collect();
+        let records = (0..records).map(|_| self.close(payload_bytes)).collect();
         let append = self.owner.appending(prev_lsn, records);
         let appended = answered(|| self.log.append(append.clone())).await;
         let lsn = Lsn::new(self.records.len() as u64).unwrap();

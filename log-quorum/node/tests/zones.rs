@@ -229,7 +229,7 @@ async fn a_large_record_is_committed_over_links_that_are_too_slow_for_every_time
         let quorum = Quorum::start(Some(Duration::from_micros(25))).await;
         let log = quorum::client(&quorum.members, quorum.transport, ClientOptions::default());
         let owner = Owner::take(&log, StreamId::new(GroupId::new(0), 1), TenantId::new(1)).await;
-        let record = owner.seal(Lsn::FIRST, Chain::start_of(owner.stream), vec![7; 256 << 10].into());
+        let record = owner.close(Lsn::FIRST, Chain::start_of(owner.stream), vec![7; 256 << 10].into());
         let mut appended = std::pin::pin!(answered(|| log.append(owner.appending(None, vec![record.clone()]))));
         while tokio::time::timeout(RENEW_AFTER, &mut appended).await.is_err() {
             log.renew(vec![owner.renewing()]).next().await;

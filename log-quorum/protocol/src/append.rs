@@ -1,6 +1,6 @@
 //! Append: adds records of the owner to the end of a stream.
 //! Guarantees that epoch and incarnation are checked before anything else in the call. A record is applied at most
-//! once, at the position and behind the history for which it was sealed. A call is applied completely or not at all.
+//! once, at the position and behind the history for which it was closed. A call is applied completely or not at all.
 //! Leaves to the sender: resending the same bytes, from its first record without a verdict, until it gets one.
 
 use tenure_types::{Epoch, Incarnation, Lsn, StreamId};
@@ -78,7 +78,7 @@ impl Append {
 /// Final answer to an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AppendVerdict {
-    /// The records that the sender sealed in this epoch, up to and including `lsn`, are committed.
+    /// The records that the sender closed in this epoch, up to and including `lsn`, are committed.
     Ok {
         /// Position of the last record of this append.
         lsn: Lsn,

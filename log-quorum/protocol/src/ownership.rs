@@ -41,7 +41,7 @@ pub struct Ownership {
 pub struct Fenced {
     /// Current epoch of the stream. Equals that of the sender if it was released, or belongs to another incarnation.
     pub epoch: Epoch,
-    /// Last position up to which the records that the sender sealed *in the epoch of this call* are in the stream. All
+    /// Last position up to which the records that the sender closed *in the epoch of this call* are in the stream. All
     /// others never will be. So the sender may send the replies that wait for these records, and no others; this
     /// doesn't cover records of another epoch, even of the same process. `None`: it may send none.
     ///

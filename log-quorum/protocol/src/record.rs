@@ -37,7 +37,7 @@ impl fmt::Display for EngineVersion {
     }
 }
 
-/// Record without a position in the stream. [`Draft::seal`] turns it into a [`Record`].
+/// Record without a position in the stream. [`Draft::close`] turns it into a [`Record`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Draft {
     /// Epoch in which the owner executed the commands.
@@ -54,7 +54,7 @@ pub struct Draft {
 
 impl Draft {
     /// Assigns the position `lsn`, after a record whose chain is `previous`.
-    pub fn seal(self, lsn: Lsn, previous: Chain) -> Record {
+    pub fn close(self, lsn: Lsn, previous: Chain) -> Record {
         let mut record = Record {
             epoch: self.epoch,
             incarnation: self.incarnation,
@@ -144,10 +144,10 @@ mod tests {
     #[test]
     fn stored_chains_do_not_change() {
         let start = Chain::start_of(StreamId::new(GroupId::new(0), 17));
-        let first = draft(b"").seal(Lsn::FIRST, start);
-        let second = draft(b"SET key value").seal(Lsn::new(2).unwrap(), first.chain);
+        let first = draft(b"").close(Lsn::FIRST, start);
+        let second = draft(b"SET key value").close(Lsn::new(2).unwrap(), first.chain);
         // xxh3 uses another algorithm for more than 240 bytes.
-        let third = draft(&[0x5a; 1000]).seal(Lsn::new(3).unwrap(), second.chain);
+        let third = draft(&[0x5a; 1000]).close(Lsn::new(3).unwrap(), second.chain);
         assert_eq!(
             Chain::start_of(StreamId::new(GroupId::new(0), 0)).to_string(),
             "c77b3abb6f87acd9"
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn a_record_fits_only_its_own_position_and_content() {
         let start = Chain::start_of(StreamId::new(GroupId::new(0), 1));
-        let record = draft(b"payload").seal(Lsn::FIRST, start);
+        let record = draft(b"payload").close(Lsn::FIRST, start);
         assert!(record.fits(Lsn::FIRST, start));
         assert!(!record.fits(Lsn::new(2).unwrap(), start), "another position");
         assert!(

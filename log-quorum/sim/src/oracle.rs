@@ -56,7 +56,7 @@ struct FencedOwner {
     epoch: Epoch,
     incarnation: Incarnation,
     bound: Option<Lsn>,
-    sealed: Vec<(Lsn, Record)>,
+    closed: Vec<(Lsn, Record)>,
 }
 
 impl Oracle {
@@ -157,14 +157,14 @@ impl Oracle {
     }
 
     /// Records that an owner was fenced, with the bound that it received.
-    pub fn fenced(&self, epoch: Epoch, incarnation: Incarnation, bound: Option<Lsn>, sealed: Vec<(Lsn, Record)>) {
+    pub fn fenced(&self, epoch: Epoch, incarnation: Incarnation, bound: Option<Lsn>, closed: Vec<(Lsn, Record)>) {
         let mut observed = self.lock();
         observed.note(&[3, epoch.get(), Lsn::count(bound)]);
         observed.fenced.push(FencedOwner {
             epoch,
             incarnation,
             bound,
-            sealed,
+            closed,
         });
     }
 
@@ -298,7 +298,7 @@ impl Observations {
             let FencedOwner { epoch, incarnation, .. } = fenced;
             // `None`: the epoch is no longer remembered, or the sender never owned it. Then nothing can be checked.
             let Some(bound) = fenced.bound else { continue };
-            for (lsn, record) in fenced.sealed.iter().filter(|(lsn, _)| !is_unread(lsn)) {
+            for (lsn, record) in fenced.closed.iter().filter(|(lsn, _)| !is_unread(lsn)) {
                 let is_in = at.get(lsn) == Some(&record);
                 if is_in != (*lsn <= bound) {
                     report(format!(

@@ -53,14 +53,14 @@ pub(crate) struct Writer {
     pub incarnations: u64,
 }
 
-/// Epoch of a writer, with its sealed and pending records.
+/// Epoch of a writer, with its closed and pending records.
 struct OwnedEpoch {
     owner: Owner,
     granted: Granted,
     tail: Option<Lsn>,
     chain: Chain,
     pending: VecDeque<PendingRecord>,
-    sealed: Vec<(Lsn, Record)>,
+    closed: Vec<(Lsn, Record)>,
     /// End of the newest snapshot, as far as this owner knows.
     snapshot: Option<StreamPoint>,
 }
@@ -176,7 +176,7 @@ impl Writer {
             chain: granted.chain,
             granted,
             pending: VecDeque::new(),
-            sealed: Vec::new(),
+            closed: Vec::new(),
             snapshot: None,
         })
     }
@@ -202,7 +202,7 @@ impl Writer {
             }
             loop {
                 while in_flight.len() < IN_FLIGHT_MAX && self.wants_more(owned) {
-                    let (lsn, record) = owned.seal(self.clock.boot());
+                    let (lsn, record) = owned.close(self.clock.boot());
                     in_flight.push_back(self.send(owned, lsn, record));
                 }
                 let Some(outcome) = in_flight.next().await else {
@@ -231,7 +231,7 @@ impl Writer {
     }
 
     fn wants_more(&self, owned: &OwnedEpoch) -> bool {
-        !self.phase.is_over() && (owned.sealed.len() as u64) < self.records_per_epoch
+        !self.phase.is_over() && (owned.closed.len() as u64) < self.records_per_epoch
     }
 
     fn send(
@@ -297,14 +297,14 @@ impl Writer {
 
     fn end(&self, owned: &mut OwnedEpoch, fenced: Fenced) {
         let (epoch, incarnation) = (owned.granted.epoch, owned.owner.incarnation);
-        let sealed = std::mem::take(&mut owned.sealed);
-        self.oracle.fenced(epoch, incarnation, fenced.fence_lsn, sealed);
+        let closed = std::mem::take(&mut owned.closed);
+        self.oracle.fenced(epoch, incarnation, fenced.fence_lsn, closed);
     }
 }
 
 impl OwnedEpoch {
-    /// Seals a record. Its payload contains the owner and the position, so it is unique.
-    fn seal(&mut self, now: BootTime) -> (Lsn, Record) {
+    /// Closes a record. Its payload contains the owner and the position, so it is unique.
+    fn close(&mut self, now: BootTime) -> (Lsn, Record) {
         let lsn = Lsn::after(self.tail).expect("no simulation lasts that long");
         let mut payload = format!("{}@{lsn}", self.owner).into_bytes();
         if lsn.get().is_multiple_of(7) {
@@ -317,14 +317,14 @@ impl OwnedEpoch {
             engine_version: EngineVersion::new(1),
             payload: Bytes::from(payload),
         };
-        let record = draft.seal(lsn, self.chain);
+        let record = draft.close(lsn, self.chain);
         (self.tail, self.chain) = (Some(lsn), record.chain);
         self.pending.push_back(PendingRecord {
             lsn,
             record: record.clone(),
             first_at: now,
         });
-        self.sealed.push((lsn, record.clone()));
+        self.closed.push((lsn, record.clone()));
         (lsn, record)
     }
 }

@@ -21,7 +21,7 @@ pub(crate) async fn create_stream(log: &dyn Log, stream: StreamId, owner: Owner)
             engine_version: EngineVersion::new(1),
             payload: Bytes::from_static(b"payload"),
         };
-        let record = draft.seal(Lsn::new(lsn).unwrap(), *chain);
+        let record = draft.close(Lsn::new(lsn).unwrap(), *chain);
         *chain = record.chain;
         record
     };

@@ -46,7 +46,7 @@ pub(super) async fn write_and_read(log: &dyn Log, group: GroupId, lease: LeaseLe
         payload: Bytes::from_static(b"probe"),
     };
     let lsn = Lsn::after(before.tail).ok_or("the stream has no positions left")?;
-    let record = draft.seal(lsn, before.chain);
+    let record = draft.close(lsn, before.chain);
     if renewed.credit.left(before.appended_bytes) == 0 {
         return Err("the log is at its cap until snapshots are made".to_owned());
     }

@@ -391,7 +391,7 @@ impl Writer {
         };
         let prev_lsn = self.position.tail;
         let lsn = Lsn::after(prev_lsn).unwrap();
-        let record = draft.seal(lsn, self.position.chain);
+        let record = draft.close(lsn, self.position.chain);
         self.position = self.position.after(lsn, &record).unwrap();
         let append = Append {
             stream: self.stream,

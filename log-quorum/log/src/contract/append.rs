@@ -26,7 +26,7 @@ pub async fn records_are_read_back_in_order(world: &impl World) {
     );
 
     let records = read(world, stream, 1, 5).await;
-    assert_eq!(records, writer.sealed);
+    assert_eq!(records, writer.closed);
     let mut previous = Chain::start_of(stream);
     for (lsn, record) in Lsn::all_after(None).zip(&records) {
         assert!(record.fits(lsn, previous));
@@ -45,7 +45,7 @@ pub async fn gap_is_refused(world: &impl World) {
         Err(Unsettled::Gap { tail: Lsn::new(1) })
     );
     assert_eq!(writer.append(world, &writer.appending(2, 3)).await, ok(3));
-    assert_eq!(read(world, stream, 1, 3).await, writer.sealed);
+    assert_eq!(read(world, stream, 1, 3).await, writer.closed);
 }
 
 /// A resend gets the same answer, even if it groups the records differently. No record is applied twice.
@@ -61,7 +61,7 @@ pub async fn resend_is_recognised(world: &impl World) {
         );
     }
     assert_eq!(describe(world, stream).await.description.tail, Lsn::new(4));
-    assert_eq!(read(world, stream, 1, 4).await, writer.sealed);
+    assert_eq!(read(world, stream, 1, 4).await, writer.closed);
 }
 
 /// An owner that got no verdict sends the same bytes again, and the stream contains them once.
@@ -77,7 +77,7 @@ pub async fn resend_after_a_lost_answer_is_applied_once(world: &impl World) {
     );
     assert_eq!(writer.append(world, &append).await, ok(1));
     writer.write_through(world, 1).await;
-    assert_eq!(read(world, stream, 1, 2).await, writer.sealed);
+    assert_eq!(read(world, stream, 1, 2).await, writer.closed);
 }
 
 /// An append that had no effect can be sent again. Later appends are refused as a gap until then.
@@ -112,7 +112,7 @@ pub async fn appends_are_processed_in_submission_order(world: &impl World) {
         }
     }
     assert_eq!(writer.append(world, &writer.appending(1, 8)).await, ok(8));
-    assert_eq!(read(world, stream, 1, 8).await, writer.sealed);
+    assert_eq!(read(world, stream, 1, 8).await, writer.closed);
 }
 
 /// Dropping a future only gives up the answer. The next append finds the record in the stream.
@@ -125,7 +125,7 @@ pub async fn dropping_a_future_does_not_cancel_the_call(world: &impl World) {
         Err(Unsettled::Gap { .. }) => assert_eq!(writer.append(world, &writer.appending(1, 2)).await, ok(2)),
         outcome => assert_eq!(outcome, ok(2)),
     }
-    assert_eq!(read(world, stream, 1, 2).await, writer.sealed);
+    assert_eq!(read(world, stream, 1, 2).await, writer.closed);
 }
 
 /// The owner's node is not the owner in another incarnation, even if it knows the epoch.
@@ -229,7 +229,7 @@ pub async fn streams_are_independent(world: &impl World) {
             let append = writer.write(&format!("{round} of {number}"));
             assert_eq!(writer.append(world, &append).await, ok(round + 1));
         }
-        assert_eq!(read(world, stream, 1, 10).await, writer.sealed);
+        assert_eq!(read(world, stream, 1, 10).await, writer.closed);
     };
     join_all((1..=8).map(write_ten)).await;
 }

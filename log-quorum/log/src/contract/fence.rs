@@ -142,7 +142,7 @@ pub async fn records_of_a_fenced_append_are_never_read(world: &impl World) {
     let mut reader = Reader::at(world, stream, 3);
     assert!(reader.waits(), "there is no third record");
     second.write_through(world, 1).await;
-    assert_eq!(reader.batch().await.records, second.sealed);
+    assert_eq!(reader.batch().await.records, second.closed);
 }
 
 /// A replica that nominates itself must have applied the whole stream.

@@ -17,7 +17,7 @@ pub async fn tail_follows_new_records_and_waits_when_caught_up(world: &impl Worl
         let batch = reader.batch().await;
         assert_eq!(
             (batch.first, batch.tail, batch.records),
-            (at(round), at(round), writer.sealed[writer.sealed.len() - 1..].to_vec())
+            (at(round), at(round), writer.closed[writer.closed.len() - 1..].to_vec())
         );
     }
 }
@@ -27,7 +27,7 @@ pub async fn sleeping_reader_is_woken(world: &impl World) {
     let (stream, mut writer) = owned_stream(world).await;
     let mut reader = Reader::at(world, stream, 1);
     let (batch, ()) = join(reader.batch(), writer.write_through(world, 1)).await;
-    assert_eq!(batch.records, writer.sealed);
+    assert_eq!(batch.records, writer.closed);
 }
 
 /// A reader can start at any position, including one after the tail. Every batch is limited in size.
@@ -40,7 +40,7 @@ pub async fn tail_resumes_from_any_position(world: &impl World) {
     for from in [1, 2, count / 2, count] {
         assert_eq!(
             read(world, stream, from as u64, count + 1 - from).await,
-            writer.sealed[from - 1..],
+            writer.closed[from - 1..],
             "from {from}"
         );
     }
@@ -58,7 +58,7 @@ pub async fn batches_are_bounded_in_bytes(world: &impl World) {
     }
     writer.append(world, &writer.appending(1, 4)).await.unwrap();
     // `read` checks the size of every batch.
-    assert_eq!(read(world, stream, 1, 4).await, writer.sealed);
+    assert_eq!(read(world, stream, 1, 4).await, writer.closed);
 }
 
 /// An interrupted reader resumes after its last record, and gets every record exactly once.
@@ -84,7 +84,7 @@ pub async fn interrupted_tail_can_be_resumed(world: &impl World) {
     if left > 0 {
         seen.extend(read(world, stream, seen.len() as u64 + 1, left).await);
     }
-    assert_eq!(seen, writer.sealed);
+    assert_eq!(seen, writer.closed);
 }
 
 /// Reading a stream that doesn't exist ends with an error.

@@ -59,7 +59,7 @@ pub async fn trim_drops_only_what_snapshots_cover(world: &impl World) {
     }
     assert_eq!(
         read(world, stream, 1, 10).await,
-        writer.sealed,
+        writer.closed,
         "a refused trim drops nothing"
     );
 
@@ -73,7 +73,7 @@ pub async fn trim_drops_only_what_snapshots_cover(world: &impl World) {
     }
     let back = settled(world, || world.log().trim(writer.trimming(3, 5, 9))).await;
     assert_eq!(back, Err(TrimRefused::Backwards { trim: at(4) }));
-    assert_eq!(read(world, stream, 5, 6).await, writer.sealed[4..]);
+    assert_eq!(read(world, stream, 5, 6).await, writer.closed[4..]);
     assert_eq!(describe(world, stream).await.description.trim, Lsn::new(4));
 }
 
@@ -133,5 +133,5 @@ pub async fn tail_of_dropped_records_is_refused(world: &impl World) {
             "from {dropped}"
         );
     }
-    assert_eq!(read(world, stream, 5, 6).await, writer.sealed[4..]);
+    assert_eq!(read(world, stream, 5, 6).await, writer.closed[4..]);
 }

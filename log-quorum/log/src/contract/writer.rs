@@ -1,4 +1,4 @@
-//! Helpers for the rules: an owner that fences, seals and appends, and functions that retry until the outcome is known.
+//! Helpers for the rules: an owner that fences and appends, and functions that retry until the outcome is known.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -171,13 +171,13 @@ pub(super) async fn read(world: &impl World, stream: StreamId, from: u64, count:
     records
 }
 
-/// Owner of one epoch, with all records that it sealed in it.
+/// Owner of one epoch, with all records that it closed in it.
 pub(super) struct Writer {
     log: Arc<dyn Log>,
     pub(super) stream: StreamId,
     pub(super) owner: Owner,
     pub(super) granted: Granted,
-    pub(super) sealed: Vec<Record>,
+    pub(super) closed: Vec<Record>,
 }
 
 impl Writer {
@@ -195,7 +195,7 @@ impl Writer {
             stream,
             owner,
             granted,
-            sealed: Vec::new(),
+            closed: Vec::new(),
         }
     }
 
@@ -215,7 +215,7 @@ impl Writer {
             stream: self.stream,
             owner,
             granted,
-            sealed: Vec::new(),
+            closed: Vec::new(),
         }
     }
 
@@ -227,7 +227,7 @@ impl Writer {
             stream: self.stream,
             owner: self.owner,
             granted,
-            sealed: Vec::new(),
+            closed: Vec::new(),
         }
     }
 
@@ -237,16 +237,16 @@ impl Writer {
         drop(self.log.append(append));
     }
 
-    /// Position of the last sealed record.
+    /// Position of the last closed record.
     pub(super) fn tail(&self) -> Option<Lsn> {
-        Lsn::new(Lsn::count(self.granted.tail) + self.sealed.len() as u64)
+        Lsn::new(Lsn::count(self.granted.tail) + self.closed.len() as u64)
     }
 
     fn chain(&self) -> Chain {
-        self.sealed.last().map_or(self.granted.chain, |record| record.chain)
+        self.closed.last().map_or(self.granted.chain, |record| record.chain)
     }
 
-    /// Seals a record and returns an append with it.
+    /// Closes a record and returns an append with it.
     pub(super) fn write(&mut self, payload: &str) -> Append {
         let lsn = Lsn::after(self.tail()).unwrap();
         let draft = Draft {
@@ -256,8 +256,8 @@ impl Writer {
             engine_version: EngineVersion::new(1),
             payload: Bytes::copy_from_slice(payload.as_bytes()),
         };
-        let record = draft.seal(lsn, self.chain());
-        self.sealed.push(record);
+        let record = draft.close(lsn, self.chain());
+        self.closed.push(record);
         self.appending(lsn.get(), lsn.get())
     }
 
@@ -271,7 +271,7 @@ impl Writer {
             incarnation: self.owner.incarnation,
             under_lease: true,
             prev_lsn: Lsn::new(first - 1),
-            records: self.sealed[index(first) - 1..index(last)].to_vec(),
+            records: self.closed[index(first) - 1..index(last)].to_vec(),
         }
     }
 
@@ -282,7 +282,7 @@ impl Writer {
             .map(|appended| appended.verdict)
     }
 
-    /// Seals and appends `records` records, one at a time.
+    /// Closes and appends `records` records, one at a time.
     pub(super) async fn write_through(&mut self, world: &impl World, records: usize) {
         for _ in 0..records {
             let append = self.write("x");
@@ -327,7 +327,7 @@ impl Writer {
         let index = usize::try_from(lsn - Lsn::count(self.granted.tail)).unwrap();
         StreamPoint {
             lsn: at(lsn),
-            chain: self.sealed[index - 1].chain,
+            chain: self.closed[index - 1].chain,
         }
     }
 

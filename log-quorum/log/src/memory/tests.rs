@@ -50,7 +50,7 @@ fn appending(clock: &ManualClock, granted: &Granted, payloads: &[Bytes]) -> Appe
             engine_version: EngineVersion::new(1),
             payload: payload.clone(),
         };
-        let record = draft.seal(lsn, chain);
+        let record = draft.close(lsn, chain);
         chain = record.chain;
         records.push(record);
     }

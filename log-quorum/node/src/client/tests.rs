@@ -126,7 +126,7 @@ fn appends(stream: StreamId, count: u64) -> Vec<Append> {
             engine_version: EngineVersion::new(1),
             payload: bytes::Bytes::from_static(b"x"),
         };
-        let record = draft.seal(Lsn::new(number).unwrap(), chain);
+        let record = draft.close(Lsn::new(number).unwrap(), chain);
         chain = record.chain;
         Append {
             stream,

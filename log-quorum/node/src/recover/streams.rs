@@ -134,7 +134,7 @@ mod tests {
     /// Append of the first records of the stream, written a second apart.
     fn append(records: u64) -> Call {
         let mut chain = Chain::start_of(STREAM);
-        let mut sealed = Vec::new();
+        let mut closed = Vec::new();
         for (lsn, second) in Lsn::all_after(None).zip(1..=records) {
             let draft = Draft {
                 epoch: Epoch::new(1),
@@ -143,9 +143,9 @@ mod tests {
                 engine_version: EngineVersion::new(1),
                 payload: Bytes::from_static(b"v"),
             };
-            let record = draft.seal(lsn, chain);
+            let record = draft.close(lsn, chain);
             chain = record.chain;
-            sealed.push(record);
+            closed.push(record);
         }
         Call::Append(Append {
             stream: STREAM,
@@ -153,7 +153,7 @@ mod tests {
             incarnation: OWNER.incarnation,
             under_lease: true,
             prev_lsn: None,
-            records: sealed,
+            records: closed,
         })
     }
 

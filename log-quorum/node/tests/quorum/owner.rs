@@ -41,7 +41,7 @@ impl Owner {
     }
 
     /// Creates the record at `lsn`. `previous` is the checksum of the record before it.
-    pub(crate) fn seal(&self, lsn: Lsn, previous: Chain, payload: Bytes) -> Record {
+    pub(crate) fn close(&self, lsn: Lsn, previous: Chain, payload: Bytes) -> Record {
         let draft = Draft {
             epoch: self.epoch,
             incarnation: self.incarnation,
@@ -49,7 +49,7 @@ impl Owner {
             engine_version: EngineVersion::new(1),
             payload,
         };
-        draft.seal(lsn, previous)
+        draft.close(lsn, previous)
     }
 
     pub(crate) fn appending(&self, prev_lsn: Option<Lsn>, records: Vec<Record>) -> Append {

@@ -14,7 +14,7 @@ fn fenced(epoch: u64, fence_lsn: u64) -> Result<AppendVerdict, Unsettled> {
     Ok(AppendVerdict::Fenced(Writer::fenced(epoch, fence_lsn)))
 }
 
-/// Creates a table in which writer 1 holds epoch 1. It has sealed five records and appended the first three.
+/// Creates a table in which writer 1 holds epoch 1. It has closed five records and appended the first three.
 fn three_of_five() -> (StreamTable, Writer) {
     let mut table = table();
     let mut writer = Writer::fencing(&mut table, 1);
@@ -33,7 +33,7 @@ fn records_follow_the_tail_and_the_verdict_contains_the_last_position() {
     let (mut table, writer) = three_of_five();
     assert_eq!(table.append(&writer.append(4, 5)), ok(5));
     let after = table.describe(STREAM).unwrap();
-    assert_eq!((after.tail, after.chain), (Lsn::new(5), writer.sealed[4].chain));
+    assert_eq!((after.tail, after.chain), (Lsn::new(5), writer.closed[4].chain));
     assert_eq!(
         after.appended_bytes,
         "xxxfourfive".len() as u64 + 5 * RECORD_OVERHEAD_BYTES
@@ -99,7 +99,7 @@ fn every_record_in_flight_can_be_resent() {
 fn other_records_at_existing_positions_diverge() {
     let (mut table, writer) = three_of_five();
     let mut other = Writer {
-        sealed: Vec::new(),
+        closed: Vec::new(),
         ..writer
     };
     for _ in 0..5 {
@@ -180,7 +180,7 @@ fn older_epoch_is_fenced_whatever_its_append_says() {
     assert_eq!(tail(&table), 5);
 }
 
-/// The owner was fenced in favour of itself, so the records that it sealed before belong to an epoch that has ended.
+/// The owner was fenced in favour of itself, so the records that it closed before belong to an epoch that has ended.
 #[test]
 fn a_later_epoch_of_the_same_incarnation_fences_the_earlier_one() {
     let (mut table, first) = three_of_five();
@@ -218,7 +218,7 @@ fn other_incarnation_is_fenced_without_a_bound() {
     let impostor = |writer: &Writer| Append {
         incarnation: new_incarnation(99),
         records: writer
-            .sealed
+            .closed
             .iter()
             .take(1)
             .map(|r| Record {
@@ -262,7 +262,7 @@ fn a_released_epoch_is_fenced_before_a_successor_exists() {
 fn an_append_of_an_epoch_not_applied_yet_is_ahead() {
     let (mut table, mut writer) = three_of_five();
     writer.epoch = Epoch::new(2);
-    writer.sealed.clear();
+    writer.closed.clear();
     writer.base.tail = Lsn::new(3);
     writer.write("early");
     assert_eq!(

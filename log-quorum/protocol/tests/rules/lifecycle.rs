@@ -104,7 +104,7 @@ fn describe_returns_the_replicated_state() {
         longest_lease: Some(lease(5000)),
         tail: Lsn::new(3),
         trim: None,
-        chain: writer.sealed[2].chain,
+        chain: writer.closed[2].chain,
         appended_bytes: 3 * (1 + RECORD_OVERHEAD_BYTES),
     };
     assert_eq!(table.describe(STREAM), Some(expected));

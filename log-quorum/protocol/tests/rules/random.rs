@@ -21,7 +21,7 @@ const NETWORK_CALLS_MAX: usize = 12;
 /// Step of a random run. An [`Index`] selects one of the elements that exist at that time.
 #[derive(Debug, Clone)]
 enum Step {
-    /// A node seals some records in the epoch that it believes to hold.
+    /// A node closes some records in the epoch that it believes to hold.
     Write { node: NodeChoice, records: u8 },
     /// A node sends a range of its records as one append.
     Send {
@@ -100,8 +100,8 @@ struct Run {
     nodes: Vec<Writer>,
     incarnations: u64,
     network: Vec<Call>,
-    /// Sealed records by epoch and incarnation.
-    sealed: BTreeMap<(Epoch, Incarnation), BTreeMap<Lsn, Chain>>,
+    /// Closed records by epoch and incarnation.
+    closed: BTreeMap<(Epoch, Incarnation), BTreeMap<Lsn, Chain>>,
     table: StreamTable,
     replica: StreamTable,
     reference: Reference,
@@ -118,13 +118,13 @@ impl Run {
             owner: owner(n),
             epoch: Epoch::NONE,
             base,
-            sealed: Vec::new(),
+            closed: Vec::new(),
         };
         let mut run = Self {
             nodes: (1..=4).map(node).collect(),
             incarnations: 100,
             network: Vec::new(),
-            sealed: BTreeMap::new(),
+            closed: BTreeMap::new(),
             table: table(),
             replica: table(),
             reference: Reference::default(),
@@ -185,9 +185,9 @@ impl Run {
         let index = self.node_index(node);
         let node = &mut self.nodes[index];
         for _ in 0..records {
-            let lsn = node.write(&format!("{} {}", node.owner, node.sealed.len()));
-            let chain = node.sealed.last().unwrap().chain;
-            self.sealed
+            let lsn = node.write(&format!("{} {}", node.owner, node.closed.len()));
+            let chain = node.closed.last().unwrap().chain;
+            self.closed
                 .entry((node.epoch, node.owner.incarnation))
                 .or_default()
                 .insert(lsn, chain);
@@ -196,12 +196,12 @@ impl Run {
 
     fn send(&mut self, node: &NodeChoice, first: &Index, records: &Index) {
         let node = &self.nodes[self.node_index(node)];
-        if node.sealed.is_empty() {
+        if node.closed.is_empty() {
             return;
         }
         let base = Lsn::count(node.base.tail);
-        let skipped = first.index(node.sealed.len());
-        let sent = 1 + records.index(node.sealed.len() - skipped);
+        let skipped = first.index(node.closed.len());
+        let sent = 1 + records.index(node.closed.len() - skipped);
         let first = base + 1 + skipped as u64;
         self.network
             .push(Call::Append(node.append(first, first + sent as u64 - 1)));
@@ -230,13 +230,13 @@ impl Run {
         self.network.push(Call::Fence(fence));
     }
 
-    /// Simulates the loss of an image: a new incarnation seals other records at the same positions, in the epoch of the old one.
+    /// Simulates the loss of an image: a new incarnation closes other records at the same positions, in the epoch of the old one.
     fn reload(&mut self, node: &Index) {
         let index = node.index(self.nodes.len());
         let node = &mut self.nodes[index];
         self.incarnations += 1;
         node.owner.incarnation = new_incarnation(self.incarnations);
-        node.sealed.clear();
+        node.closed.clear();
     }
 
     fn trim(&mut self, upto: &Index, second_newest: &Index, newest: &Index) {
@@ -322,11 +322,11 @@ impl Run {
         }
     }
 
-    /// Checks the bound of a fenced sender: all of its records up to the bound are in the stream as it sealed them, and
+    /// Checks the bound of a fenced sender: all of its records up to the bound are in the stream as it closed them, and
     /// none after it, unless the epoch is forgotten.
     fn check_bound(&self, sender: (Epoch, Incarnation), fenced: &Fenced) {
-        let sealed = self.sealed.get(&sender).into_iter().flatten();
-        for (lsn, chain) in sealed.take_while(|(lsn, _)| Some(**lsn) <= fenced.fence_lsn) {
+        let closed = self.closed.get(&sender).into_iter().flatten();
+        for (lsn, chain) in closed.take_while(|(lsn, _)| Some(**lsn) <= fenced.fence_lsn) {
             assert_eq!(
                 self.accepted_at(*lsn).map(|record| record.chain),
                 Some(*chain),

@@ -5,7 +5,7 @@ use tenure_types::{GroupId, Lsn, StreamId};
 
 use crate::writer::*;
 
-/// Creates a table with ten records. Returns it with the writer that sealed them.
+/// Creates a table with ten records. Returns it with the writer that closed them.
 fn ten_records(restore_window: bool) -> (StreamTable, Writer) {
     let mut table = StreamTable::new(lease_max());
     table
@@ -22,7 +22,7 @@ fn ten_records(restore_window: bool) -> (StreamTable, Writer) {
 fn point(writer: &Writer, lsn: u64) -> StreamPoint {
     StreamPoint {
         lsn: at(lsn),
-        chain: writer.sealed[usize::try_from(lsn).unwrap() - 1].chain,
+        chain: writer.closed[usize::try_from(lsn).unwrap() - 1].chain,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Helpers for the tests: a table with one stream, and writers that seal records and group them into appends.
+//! Helpers for the tests: a table with one stream, and writers that close records and group them into appends.
 
 use bytes::Bytes;
 use tenure_log_protocol::*;
@@ -43,14 +43,14 @@ pub(crate) fn fence_for(table: &StreamTable, owner: Owner) -> Fence {
     Fence::by_control_plane(STREAM, expect_epoch, owner, lease(1000))
 }
 
-/// Owner with the records that it sealed in its epoch.
+/// Owner with the records that it closed in its epoch.
 #[derive(Debug, Clone)]
 pub(crate) struct Writer {
     pub(crate) owner: Owner,
     pub(crate) epoch: Epoch,
     /// Position before its first own record, with the chain there.
     pub(crate) base: StreamBase,
-    pub(crate) sealed: Vec<Record>,
+    pub(crate) closed: Vec<Record>,
 }
 
 /// Position in the stream with its chain, after which records are appended.
@@ -76,20 +76,20 @@ impl Writer {
             owner,
             epoch: granted.epoch,
             base,
-            sealed: Vec::new(),
+            closed: Vec::new(),
         }
     }
 
-    /// Position of the last sealed record.
+    /// Position of the last closed record.
     pub(crate) fn tail(&self) -> Option<Lsn> {
-        Lsn::new(Lsn::count(self.base.tail) + self.sealed.len() as u64)
+        Lsn::new(Lsn::count(self.base.tail) + self.closed.len() as u64)
     }
 
     fn chain(&self) -> Chain {
-        self.sealed.last().map_or(self.base.chain, |record| record.chain)
+        self.closed.last().map_or(self.base.chain, |record| record.chain)
     }
 
-    /// Seals a record and returns its position.
+    /// Closes a record and returns its position.
     pub(crate) fn write(&mut self, payload: &str) -> Lsn {
         let lsn = Lsn::after(self.tail()).unwrap();
         let draft = Draft {
@@ -99,8 +99,8 @@ impl Writer {
             engine_version: EngineVersion::new(1),
             payload: Bytes::copy_from_slice(payload.as_bytes()),
         };
-        let record = draft.seal(lsn, self.chain());
-        self.sealed.push(record);
+        let record = draft.close(lsn, self.chain());
+        self.closed.push(record);
         lsn
     }
 
@@ -114,11 +114,11 @@ impl Writer {
             incarnation: self.owner.incarnation,
             under_lease: true,
             prev_lsn: Lsn::new(first - 1),
-            records: self.sealed[index(first) - 1..index(last)].to_vec(),
+            records: self.closed[index(first) - 1..index(last)].to_vec(),
         }
     }
 
-    /// Seals and appends `records` records, with one call each.
+    /// Closes and appends `records` records, with one call each.
     pub(crate) fn write_through(&mut self, table: &mut StreamTable, records: u64) {
         for _ in 0..records {
             let lsn = self.write("x").get();

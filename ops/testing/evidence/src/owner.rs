@@ -80,7 +80,7 @@ impl Owner {
             payload: self.payload.clone().into(),
         };
         let chain = self.newest.map_or(Chain::start_of(self.stream), |point| point.chain);
-        let record = draft.seal(lsn, chain);
+        let record = draft.close(lsn, chain);
         let chain = record.chain;
         let append = Append {
             stream: self.stream,

@@ -41,7 +41,7 @@ async fn note(world: &World, cluster: &wire::Cluster, generation: u64, users: &s
         incarnation,
         under_lease: false,
         prev_lsn: before.tail,
-        records: vec![draft.seal(Lsn::after(before.tail).unwrap(), before.chain)],
+        records: vec![draft.close(Lsn::after(before.tail).unwrap(), before.chain)],
     };
     log.append(append).await.unwrap();
 }

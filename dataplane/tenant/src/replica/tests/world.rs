@@ -562,7 +562,7 @@ impl World {
             engine_version,
             payload: Bytes::from(payload),
         };
-        let record = draft.seal(Lsn::after(granted.tail).unwrap(), granted.chain);
+        let record = draft.close(Lsn::after(granted.tail).unwrap(), granted.chain);
         let append = Append {
             stream: STREAM,
             epoch: granted.epoch,

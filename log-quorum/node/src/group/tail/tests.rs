@@ -85,7 +85,7 @@ impl Node {
             engine_version: EngineVersion::new(1),
             payload: Bytes::from(format!("{lsn:.>RECORD_BYTES$}")),
         };
-        let record = draft.seal(Lsn::new(lsn).unwrap(), self.chain);
+        let record = draft.close(Lsn::new(lsn).unwrap(), self.chain);
         self.chain = record.chain;
         self.commit(&Call::Append(Append {
             stream: STREAM,

@@ -175,7 +175,7 @@ impl Written {
                 engine_version: EngineVersion::new(1),
                 payload: Bytes::from(vec![u8::try_from(lsn.get() % 251).unwrap(); bytes]),
             };
-            records.push(draft.seal(lsn, chain));
+            records.push(draft.close(lsn, chain));
         }
         Call::Append(Append {
             stream: id,

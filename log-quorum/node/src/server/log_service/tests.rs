@@ -178,7 +178,7 @@ impl World {
                 engine_version: EngineVersion::new(1),
                 payload: Bytes::from(vec![7; TAIL_BATCH_PAYLOAD_BYTES_MAX]),
             };
-            let record = draft.seal(Lsn::new(number).unwrap(), chain);
+            let record = draft.close(Lsn::new(number).unwrap(), chain);
             chain = record.chain;
             let append = Append {
                 stream: STREAM,

@@ -131,7 +131,7 @@ impl World {
             return;
         };
         let mut chain = description.chain;
-        let seal = |lsn: Lsn| {
+        let close = |lsn: Lsn| {
             let payload = format!("record {lsn}");
             let draft = Draft {
                 epoch: ownership.epoch,
@@ -140,18 +140,18 @@ impl World {
                 engine_version: EngineVersion::new(1),
                 payload: Bytes::from(payload),
             };
-            let record = draft.seal(lsn, chain);
+            let record = draft.close(lsn, chain);
             chain = record.chain;
             (lsn, record)
         };
-        let sealed: Vec<_> = Lsn::all_after(description.tail).take(records).map(seal).collect();
+        let closed: Vec<_> = Lsn::all_after(description.tail).take(records).map(close).collect();
         let append = append_of(
             number,
             description.tail,
-            sealed.iter().map(|(_, record)| record.clone()),
+            closed.iter().map(|(_, record)| record.clone()),
         );
         if let Answer::Append(Ok(AppendVerdict::Ok { .. })) = self.apply(&Call::Append(append)) {
-            let accepted = sealed.into_iter().map(|(lsn, record)| ((stream(number), lsn), record));
+            let accepted = closed.into_iter().map(|(lsn, record)| ((stream(number), lsn), record));
             self.accepted.extend(accepted);
         }
     }

@@ -76,7 +76,7 @@ impl Owner {
     /// Appends several records at once.
     pub(crate) async fn write_together(&mut self, payloads: Vec<Vec<u8>>) {
         let prev_lsn = self.tail;
-        let records: Vec<_> = payloads.into_iter().map(|payload| self.seal(payload)).collect();
+        let records: Vec<_> = payloads.into_iter().map(|payload| self.close(payload)).collect();
         let append = Append {
             stream: self.stream,
             epoch: self.granted.epoch,
@@ -143,7 +143,7 @@ impl Owner {
         retry_until_known(|| self.log.trim(trim)).await.unwrap();
     }
 
-    fn seal(&mut self, payload: Vec<u8>) -> (Lsn, Record) {
+    fn close(&mut self, payload: Vec<u8>) -> (Lsn, Record) {
         let lsn = Lsn::after(self.tail).unwrap();
         let draft = Draft {
             epoch: self.granted.epoch,
@@ -152,7 +152,7 @@ impl Owner {
             engine_version: EngineVersion::new(1),
             payload: Bytes::from(payload),
         };
-        let record = draft.seal(lsn, self.chain);
+        let record = draft.close(lsn, self.chain);
         (self.tail, self.chain) = (Some(lsn), record.chain);
         self.appended_bytes += record.charged_bytes();
         (lsn, record)
