@@ -17,7 +17,7 @@ use tenure_engine::{
     DatabaseNumber, Effect, HashChange, Image, ImageOptions, Libraries, ListChange, ListEnd, MetadataChange, Random,
     Score, SetChange, SortedSetChange, rdb,
 };
-use tenure_types::{EvictionPolicy, WallTime};
+use tenure_types::WallTime;
 
 /// Expiry of keys that must not expire during the test: the year 2100.
 const LATER_MILLIS: u64 = 4_102_444_800_000;
@@ -114,18 +114,12 @@ fn all_kinds() -> Vec<Key> {
     values.into_iter().enumerate().map(key).collect()
 }
 
-#[allow(clippy::cast_precision_loss, reason = "far below 2^53")]
 fn score(at: usize) -> f64 {
     (at % 100) as f64 / 3.0
 }
 
 fn new_image() -> Image {
-    Image::new(ImageOptions {
-        seed: 7,
-        memory_bytes_max: None,
-        policy: EvictionPolicy::NoEviction,
-        request_bytes_max: 8 << 20,
-    })
+    Image::new(ImageOptions::unlimited(7, 8 << 20))
 }
 
 fn image_of(keys: &[Key]) -> Image {

@@ -93,6 +93,21 @@ pub struct Call<'a> {
     pub log_space_bytes: usize,
 }
 
+impl<'a> Call<'a> {
+    /// Returns the first attempt of a command, with a log that has space for any effects.
+    pub fn new(args: Args<'a>, image: &'a mut Image, random: &'a mut Random, reply: &'a mut dyn Reply) -> Self {
+        Self {
+            args,
+            image,
+            random,
+            reply,
+            wait: None,
+            is_retry: false,
+            log_space_bytes: usize::MAX,
+        }
+    }
+}
+
 /// Keys on which a client blocks. The command is run again when one of them holds a value of the type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wait {

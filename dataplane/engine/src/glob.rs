@@ -152,7 +152,6 @@ fn find_in_class(mut class: &[u8], byte: u8) -> (bool, &[u8]) {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
     use super::*;
 

@@ -60,6 +60,18 @@ pub struct ImageOptions {
     pub request_bytes_max: usize,
 }
 
+impl ImageOptions {
+    /// Returns the options of an image without a memory limit, which evicts nothing.
+    pub const fn unlimited(seed: u64, request_bytes_max: usize) -> Self {
+        Self {
+            seed,
+            memory_bytes_max: None,
+            policy: EvictionPolicy::NoEviction,
+            request_bytes_max,
+        }
+    }
+}
+
 /// Treatment of expired keys by a lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {

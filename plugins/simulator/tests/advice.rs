@@ -62,16 +62,8 @@ impl Shard {
             image.sample_refused(&command.spec, args.as_args());
             return false;
         }
-        (command.run)(&mut Call {
-            args: args.as_args(),
-            image,
-            random,
-            reply: &mut TextReply::new(Protocol::Resp2),
-            wait: None,
-            is_retry: false,
-            log_space_bytes: usize::MAX,
-        })
-        .unwrap();
+        let mut reply = TextReply::new(Protocol::Resp2);
+        (command.run)(&mut Call::new(args.as_args(), image, random, &mut reply)).unwrap();
         image.sample_command(&command.spec, args.as_args());
         image.take_effects();
         image.stats().misses > 0

@@ -1,5 +1,4 @@
 //! Comparison of the keyspace with a `BTreeMap` under random changes. A failure prints the seed.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -132,7 +131,6 @@ fn add_members(keyspace: &mut Keyspace, model: &mut Models, key: &[u8], random: 
         if random.below(100) == 0 {
             member.resize(SortedSet::PACKED_BYTES_MAX + 1, b'x');
         }
-        #[allow(clippy::cast_precision_loss, reason = "below 2^53")]
         let score = Score::new(random.below(10) as f64).unwrap();
         keyspace.change(position, key, None, |entry| {
             entry.get_mut::<SortedSet>().unwrap().add(&member, score, 1)
@@ -359,7 +357,6 @@ fn strings_take_no_more_memory_than_in_valkey() {
             let key = format!("key:{number:012}").into_bytes();
             keyspace.insert(keyspace.position(&key), Entry::string(&key, &value, at, access()));
         }
-        #[allow(clippy::cast_precision_loss, reason = "far below 2^53")]
         let ours = keyspace.memory_bytes() as f64 / 400_000.0;
         println!("{bytes} bytes, expiry {with_expiry}: {ours:.1}, Valkey {theirs}");
         assert!(

@@ -1,7 +1,4 @@
 //! Memory that a loaded image takes.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-use tenure_types::EvictionPolicy;
 
 use super::{Limits, RdbError, Read, read, read_within, write};
 use crate::{Effect, HashChange, Image, ImageOptions, ListChange, ListEnd, Random, Score, SetChange, SortedSetChange};
@@ -14,12 +11,7 @@ const fn memory(memory_bytes_max: usize) -> Limits {
 }
 
 fn new_image() -> Image {
-    Image::new(ImageOptions {
-        seed: 7,
-        memory_bytes_max: None,
-        policy: EvictionPolicy::NoEviction,
-        request_bytes_max: 8 << 20,
-    })
+    Image::new(ImageOptions::unlimited(7, 8 << 20))
 }
 
 /// Fills an image by effects, writes it to a file, and loads the file into another image. Returns the bytes of memory of both.

@@ -374,15 +374,8 @@ fn a_command_that_cannot_tell_what_it_takes_takes_nothing() {
         shard
             .primary
             .begin_turn(WallTime::from_unix_millis(START_MILLIS), Mode::Primary);
-        let outcome = (command.run)(&mut Call {
-            args: args.as_args(),
-            image: &mut shard.primary,
-            random: &mut shard.random,
-            reply: &mut reply,
-            wait: None,
-            is_retry: false,
-            log_space_bytes: usize::MAX,
-        });
+        let mut call = Call::new(args.as_args(), &mut shard.primary, &mut shard.random, &mut reply);
+        let outcome = (command.run)(&mut call);
         // XADD takes nothing, and replies with an ID.
         let is_short = command.spec.flags.has(Flags::WRITES_DIGITS) || command.spec.name == "xadd";
         let may_change = reply.strings == 0 || is_short;

@@ -3,7 +3,7 @@
 use tenure_engine::{Cursor, DatabaseNumber, Effect, Effects, Image, ImageOptions, Mode, Random, rdb};
 use tenure_types::EvictionPolicy;
 
-use crate::harness::{Shard, at, dump, options, run_any};
+use crate::harness::{Shard, after, at, dump, options, run_any};
 
 const NO_DATABASE: &str = "(error) ERR DB index is out of range";
 const NO_INTEGER: &str = "(error) ERR value is not an integer or out of range";
@@ -255,17 +255,14 @@ fn the_databases_share_the_memory_limit() {
 
 #[test]
 fn a_file_has_the_keys_of_every_database() {
-    let mut shard = Shard::new();
-    for line in [
+    let shard = after(&[
         "SET a 0",
         "SELECT 5",
         "SET a 5",
         "SET b 5 PX 100",
         "SELECT 15",
         "RPUSH l x",
-    ] {
-        shard.run(line);
-    }
+    ]);
     let mut file = Vec::new();
     let written = rdb::write(&shard.primary, &[], &mut file).unwrap();
     assert_eq!(written.keys, 4);
@@ -277,8 +274,7 @@ fn a_file_has_the_keys_of_every_database() {
 
 #[test]
 fn equal_keys_in_different_databases_are_different_data() {
-    let mut shard = Shard::new();
-    shard.run("SET a 1");
+    let mut shard = after(&["SET a 1"]);
     let digest = shard.primary.digest();
     shard.run("SWAPDB 0 1");
     assert_ne!(shard.primary.digest(), digest);
@@ -288,10 +284,7 @@ fn equal_keys_in_different_databases_are_different_data() {
 
 #[test]
 fn the_average_time_to_live_is_that_of_the_keys_that_expire() {
-    let mut shard = Shard::new();
-    for line in ["SET a v", "SELECT 2", "SET a v PX 5000", "SET b v PX 5000", "SET c v"] {
-        shard.run(line);
-    }
+    let mut shard = after(&["SET a v", "SELECT 2", "SET a v PX 5000", "SET b v PX 5000", "SET c v"]);
     let mut average = |database| shard.primary.average_time_to_live(number(database)).as_millis();
     assert_eq!((average(0), average(2), average(3)), (0, 5_000, 0));
 }

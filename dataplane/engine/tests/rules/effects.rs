@@ -1,18 +1,16 @@
 //! Encoding and application of effects.
 
-use std::fmt::Write;
-
 use proptest::collection::vec;
 use proptest::prelude::*;
 use tenure_engine::slices::Slicing;
 use tenure_engine::{
-    Aggregate, BitOperation, Combination, DatabaseNumber, Effect, EffectError, Effects, EventClasses, Hash, HashChange,
-    Image, ListChange, ListEnd, MetadataChange, Mode, Operation, References, Register, Score, SetChange,
+    Aggregate, BitOperation, Change, Combination, DatabaseNumber, Effect, EffectError, Effects, EventClasses, Hash,
+    HashChange, Image, ListChange, ListEnd, MetadataChange, Mode, Operation, References, Register, Score, SetChange,
     SortedSetChange, StreamChange, StreamEntryId, StringChange,
 };
 use tenure_types::{Epoch, WallTime};
 
-use crate::harness::{dump, options, primary};
+use crate::harness::{change, dump, options, primary};
 
 fn at(millis: u64) -> WallTime {
     WallTime::from_unix_millis(millis)
@@ -25,10 +23,7 @@ fn encoded(effect: &Effect<'_>) -> Vec<u8> {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").unwrap();
-        text
-    })
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Bytes as existing logs contain them: a change here makes these logs unreadable.
@@ -37,7 +32,125 @@ fn stored_bytes_of_every_effect_stay() {
     let (key, to) = (b"k".as_slice(), b"to".as_slice());
     let (f, v) = (b"f".as_slice(), b"v".as_slice());
     let classes = EventClasses::default();
-    let cases = [
+    let changes = [
+        (Change::String(StringChange::Append { suffix: v }), "41016b01010176"),
+        (
+            Change::String(StringChange::SetRange { offset: 300, bytes: v }),
+            "41016b0102ac020176",
+        ),
+        (
+            Change::Hash(HashChange::Set {
+                pairs: vec![(f, v), (to, b"")],
+            }),
+            "41016b0201020166017602746f00",
+        ),
+        (
+            Change::Hash(HashChange::Remove { fields: vec![f, to] }),
+            "41016b020202016602746f",
+        ),
+        (
+            Change::Hash(HashChange::SetExpiring {
+                pairs: vec![(f, v)],
+                at: at(300),
+            }),
+            "41016b02030101660176ac02",
+        ),
+        (
+            Change::Hash(HashChange::SetKeepingExpiries { pairs: vec![(f, v)] }),
+            "41016b02040101660176",
+        ),
+        (
+            Change::Hash(HashChange::SetExpiry {
+                fields: vec![f],
+                at: None,
+            }),
+            "41016b020501016600",
+        ),
+        (
+            Change::SortedSet(SortedSetChange::Add {
+                elements: vec![(score(1.0), f), (score(-0.5), to)],
+            }),
+            "41016b0501020a016602bfe002746f",
+        ),
+        (
+            Change::SortedSet(SortedSetChange::Remove { members: vec![f, to] }),
+            "41016b050202016602746f",
+        ),
+        (
+            Change::SortedSet(SortedSetChange::RemoveRange { ranks: 1..301 }),
+            "41016b050301ac02",
+        ),
+        (
+            Change::List(ListChange::Push {
+                end: ListEnd::Right,
+                elements: vec![f, to],
+            }),
+            "41016b03010102016602746f",
+        ),
+        (
+            Change::List(ListChange::Pop {
+                end: ListEnd::Left,
+                count: 300,
+            }),
+            "41016b030200ac02",
+        ),
+        (
+            Change::List(ListChange::Insert { index: 300, element: v }),
+            "41016b0303ac020176",
+        ),
+        (
+            Change::List(ListChange::Set { index: 0, element: v }),
+            "41016b0304000176",
+        ),
+        (
+            Change::List(ListChange::RemoveEqual {
+                from: ListEnd::Right,
+                count: 2,
+                element: v,
+            }),
+            "41016b030501020176",
+        ),
+        (
+            Change::Set(SetChange::Add { members: vec![f, to] }),
+            "41016b040102016602746f",
+        ),
+        (
+            Change::Set(SetChange::Remove { members: vec![f, to] }),
+            "41016b040202016602746f",
+        ),
+        (
+            Change::Set(SetChange::RemoveRandom {
+                count: 300,
+                seed: 1 << 14,
+            }),
+            "41016b0403ac02808001",
+        ),
+        (
+            Change::String(StringChange::SetRanges { ranges: vec![(300, v)] }),
+            "41016b010301ac020176",
+        ),
+        (
+            Change::String(StringChange::RaiseRegisters {
+                registers: vec![Register::of(b"a")],
+            }),
+            "41016b010401c2d331",
+        ),
+        (
+            Change::Stream(StreamChange::TrimThrough {
+                last: StreamEntryId::default(),
+                references: References::Acknowledged,
+            }),
+            "41016b060b000002",
+        ),
+        (
+            Change::Stream(StreamChange::AcknowledgeInAll {
+                ids: vec![StreamEntryId::default()],
+            }),
+            "41016b060a010000",
+        ),
+    ];
+    let changes = changes.map(|(change, bytes)| (Effect::Change { key, change }, bytes));
+    let others = [
         (Effect::set(key, v), "40016b017600"),
         (
             Effect::Set {
@@ -47,73 +160,11 @@ fn stored_bytes_of_every_effect_stay() {
             },
             "40016b0176ac02",
         ),
-        (
-            Effect::change(key, StringChange::Append { suffix: v }),
-            "41016b01010176",
-        ),
-        (
-            Effect::change(key, StringChange::SetRange { offset: 300, bytes: v }),
-            "41016b0102ac020176",
-        ),
         (Effect::Remove { key }, "42016b"),
         (Effect::ExpireAt { key, at: at(300) }, "43016bac02"),
         (Effect::Persist { key }, "44016b"),
         (Effect::Rename { from: key, to }, "45016b02746f"),
         (Effect::Copy { from: key, to }, "46016b02746f"),
-        (
-            Effect::change(
-                key,
-                HashChange::Set {
-                    pairs: vec![(f, v), (to, b"")],
-                },
-            ),
-            "41016b0201020166017602746f00",
-        ),
-        (
-            Effect::change(key, HashChange::Remove { fields: vec![f, to] }),
-            "41016b020202016602746f",
-        ),
-        (
-            Effect::change(
-                key,
-                HashChange::SetExpiring {
-                    pairs: vec![(f, v)],
-                    at: at(300),
-                },
-            ),
-            "41016b02030101660176ac02",
-        ),
-        (
-            Effect::change(key, HashChange::SetKeepingExpiries { pairs: vec![(f, v)] }),
-            "41016b02040101660176",
-        ),
-        (
-            Effect::change(
-                key,
-                HashChange::SetExpiry {
-                    fields: vec![f],
-                    at: None,
-                },
-            ),
-            "41016b020501016600",
-        ),
-        (
-            Effect::change(
-                key,
-                SortedSetChange::Add {
-                    elements: vec![(score(1.0), f), (score(-0.5), to)],
-                },
-            ),
-            "41016b0501020a016602bfe002746f",
-        ),
-        (
-            Effect::change(key, SortedSetChange::Remove { members: vec![f, to] }),
-            "41016b050202016602746f",
-        ),
-        (
-            Effect::change(key, SortedSetChange::RemoveRange { ranks: 1..301 }),
-            "41016b050301ac02",
-        ),
         (
             Effect::StoreSortedSetRange {
                 from: key,
@@ -134,26 +185,6 @@ fn stored_bytes_of_every_effect_stay() {
             "4b02746f020102027ff0016b090166",
         ),
         (
-            Effect::change(
-                key,
-                ListChange::Push {
-                    end: ListEnd::Right,
-                    elements: vec![f, to],
-                },
-            ),
-            "41016b03010102016602746f",
-        ),
-        (
-            Effect::change(
-                key,
-                ListChange::Pop {
-                    end: ListEnd::Left,
-                    count: 300,
-                },
-            ),
-            "41016b030200ac02",
-        ),
-        (
             Effect::MoveElement {
                 from: key,
                 to,
@@ -161,43 +192,6 @@ fn stored_bytes_of_every_effect_stay() {
                 put: ListEnd::Right,
             },
             "48016b02746f0001",
-        ),
-        (
-            Effect::change(key, ListChange::Insert { index: 300, element: v }),
-            "41016b0303ac020176",
-        ),
-        (
-            Effect::change(key, ListChange::Set { index: 0, element: v }),
-            "41016b0304000176",
-        ),
-        (
-            Effect::change(
-                key,
-                ListChange::RemoveEqual {
-                    from: ListEnd::Right,
-                    count: 2,
-                    element: v,
-                },
-            ),
-            "41016b030501020176",
-        ),
-        (
-            Effect::change(key, SetChange::Add { members: vec![f, to] }),
-            "41016b040102016602746f",
-        ),
-        (
-            Effect::change(key, SetChange::Remove { members: vec![f, to] }),
-            "41016b040202016602746f",
-        ),
-        (
-            Effect::change(
-                key,
-                SetChange::RemoveRandom {
-                    count: 300,
-                    seed: 1 << 14,
-                },
-            ),
-            "41016b0403ac02808001",
         ),
         (
             Effect::MoveMember {
@@ -222,38 +216,6 @@ fn stored_bytes_of_every_effect_stay() {
                 expires_at: None,
             },
             "47016b017600",
-        ),
-        (
-            Effect::change(key, StringChange::SetRanges { ranges: vec![(300, v)] }),
-            "41016b010301ac020176",
-        ),
-        (
-            Effect::change(
-                key,
-                StringChange::RaiseRegisters {
-                    registers: vec![Register::of(b"a")],
-                },
-            ),
-            "41016b010401c2d331",
-        ),
-        (
-            Effect::change(
-                key,
-                StreamChange::TrimThrough {
-                    last: StreamEntryId::default(),
-                    references: References::Acknowledged,
-                },
-            ),
-            "41016b060b000002",
-        ),
-        (
-            Effect::change(
-                key,
-                StreamChange::AcknowledgeInAll {
-                    ids: vec![StreamEntryId::default()],
-                },
-            ),
-            "41016b060a010000",
         ),
         (
             Effect::StoreBits {
@@ -324,7 +286,7 @@ fn stored_bytes_of_every_effect_stay() {
         (Effect::Metadata(MetadataChange::Notify { classes }), "5600"),
         (Effect::Metadata(MetadataChange::Seal { plan: 300 }), "5cac02"),
     ];
-    for (effect, bytes) in cases {
+    for (effect, bytes) in changes.into_iter().chain(others) {
         assert_eq!(hex(&encoded(&effect)), bytes, "{effect:?}");
     }
 }
@@ -334,40 +296,24 @@ type Parts = (u8, Vec<u8>, Vec<u8>, u64, Vec<Vec<u8>>);
 fn effect((tag, key, bytes, number, more): &Parts) -> Effect<'_> {
     let all: Vec<&[u8]> = more.iter().map(Vec::as_slice).collect();
     match tag {
-        0 => Effect::Set {
+        ..15 => Effect::change(key, some_change(*tag, bytes, *number, all)),
+        15 => Effect::Set {
             key,
             value: bytes,
             expires_at: Some(at(*number)).filter(|at| *at > WallTime::from_unix_millis(0)),
         },
-        1 => Effect::change(key, StringChange::Append { suffix: bytes }),
-        2 => Effect::change(key, StringChange::SetRange { offset: *number, bytes }),
-        3 => Effect::Remove { key },
-        4 => Effect::ExpireAt { key, at: at(*number) },
-        5 => Effect::Persist { key },
-        6 => Effect::Rename { from: key, to: bytes },
-        7 => Effect::Copy { from: key, to: bytes },
-        8 => Effect::change(
-            key,
-            HashChange::Set {
-                pairs: all.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect(),
-            },
-        ),
-        9 => Effect::change(key, HashChange::Remove { fields: all }),
-        10 => Effect::Clear,
-        11 => Effect::change(
-            key,
-            SortedSetChange::Add {
-                elements: scored(*number, &all),
-            },
-        ),
-        12 => Effect::change(key, SortedSetChange::Remove { members: all }),
-        13 => Effect::change(key, SortedSetChange::RemoveRange { ranks: ranks(*number) }),
-        14 => Effect::StoreSortedSetRange {
+        16 => Effect::Remove { key },
+        17 => Effect::ExpireAt { key, at: at(*number) },
+        18 => Effect::Persist { key },
+        19 => Effect::Rename { from: key, to: bytes },
+        20 => Effect::Copy { from: key, to: bytes },
+        21 => Effect::Clear,
+        22 => Effect::StoreSortedSetRange {
             from: key,
             to: bytes,
             ranks: ranks(*number),
         },
-        15 => Effect::StoreSortedSets {
+        23 => Effect::StoreSortedSets {
             to: key,
             combination: Combination {
                 operation: [Operation::Union, Operation::Intersection, Operation::Difference][all.len() % 3],
@@ -375,57 +321,12 @@ fn effect((tag, key, bytes, number, more): &Parts) -> Effect<'_> {
             },
             sources: scored(*number, &all),
         },
-        16 => Effect::change(
-            key,
-            ListChange::Push {
-                end: end(*number),
-                elements: all,
-            },
-        ),
-        17 => Effect::change(
-            key,
-            ListChange::Pop {
-                end: end(*number),
-                count: number / 2,
-            },
-        ),
-        18 => Effect::MoveElement {
+        24 => Effect::MoveElement {
             from: key,
             to: bytes,
             taken: end(*number),
             put: end(number / 2),
         },
-        19 => Effect::change(
-            key,
-            ListChange::Insert {
-                index: *number,
-                element: bytes,
-            },
-        ),
-        20 => Effect::change(
-            key,
-            ListChange::Set {
-                index: *number,
-                element: bytes,
-            },
-        ),
-        21 => Effect::change(
-            key,
-            ListChange::RemoveEqual {
-                from: end(*number),
-                count: number / 2,
-                element: bytes,
-            },
-        ),
-        22 => Effect::change(key, SetChange::Add { members: all }),
-        23 => Effect::change(key, SetChange::Remove { members: all }),
-        24 => Effect::change(
-            key,
-            SetChange::RemoveRandom {
-                count: number % 5,
-                seed: *number,
-            },
-        ),
         25 => Effect::MoveMember {
             from: key,
             to: all.first().copied().unwrap_or_default(),
@@ -462,6 +363,49 @@ fn effect((tag, key, bytes, number, more): &Parts) -> Effect<'_> {
         }),
         35 => Effect::Metadata(MetadataChange::ClearScripts),
         _ => Effect::Tick,
+    }
+}
+
+fn some_change<'a>(tag: u8, bytes: &'a [u8], number: u64, all: Vec<&'a [u8]>) -> Change<'a> {
+    match tag {
+        0 => Change::String(StringChange::Append { suffix: bytes }),
+        1 => Change::String(StringChange::SetRange { offset: number, bytes }),
+        2 => Change::Hash(HashChange::Set {
+            pairs: all.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect(),
+        }),
+        3 => Change::Hash(HashChange::Remove { fields: all }),
+        4 => Change::SortedSet(SortedSetChange::Add {
+            elements: scored(number, &all),
+        }),
+        5 => Change::SortedSet(SortedSetChange::Remove { members: all }),
+        6 => Change::SortedSet(SortedSetChange::RemoveRange { ranks: ranks(number) }),
+        7 => Change::List(ListChange::Push {
+            end: end(number),
+            elements: all,
+        }),
+        8 => Change::List(ListChange::Pop {
+            end: end(number),
+            count: number / 2,
+        }),
+        9 => Change::List(ListChange::Insert {
+            index: number,
+            element: bytes,
+        }),
+        10 => Change::List(ListChange::Set {
+            index: number,
+            element: bytes,
+        }),
+        11 => Change::List(ListChange::RemoveEqual {
+            from: end(number),
+            count: number / 2,
+            element: bytes,
+        }),
+        12 => Change::Set(SetChange::Add { members: all }),
+        13 => Change::Set(SetChange::Remove { members: all }),
+        _ => Change::Set(SetChange::RemoveRandom {
+            count: number % 5,
+            seed: number,
+        }),
     }
 }
 
@@ -603,18 +547,15 @@ fn what_writes_to_another_type_begins_anew_and_what_removes_does_nothing() {
     };
     let mut image = primary();
     set(&mut image).unwrap();
-    image
-        .write(Effect::change(b"k", HashChange::Remove { fields: vec![b"f"] }))
-        .unwrap();
+    change(&mut image, b"k", HashChange::Remove { fields: vec![b"f"] });
     assert_eq!(image.string(b"k"), Ok(Some(b"v".as_slice())));
-    let applied = image
-        .write(Effect::change(
-            b"k",
-            HashChange::Set {
-                pairs: vec![(b"f", b"v")],
-            },
-        ))
-        .unwrap();
+    let applied = change(
+        &mut image,
+        b"k",
+        HashChange::Set {
+            pairs: vec![(b"f", b"v")],
+        },
+    );
     assert_eq!(applied.added, 1);
     assert_eq!(
         image
@@ -626,9 +567,7 @@ fn what_writes_to_another_type_begins_anew_and_what_removes_does_nothing() {
         Some(b"v".as_slice())
     );
     assert_eq!(image.keyspace().volatile(), 0, "the expiry was removed with the string");
-    image
-        .write(Effect::change(b"k", StringChange::Append { suffix: b"new" }))
-        .unwrap();
+    change(&mut image, b"k", StringChange::Append { suffix: b"new" });
     assert_eq!(image.string(b"k"), Ok(Some(b"new".as_slice())));
 }
 
@@ -636,9 +575,7 @@ fn what_writes_to_another_type_begins_anew_and_what_removes_does_nothing() {
 fn no_record_makes_a_string_longer_than_one_may_be() {
     let mut image = primary();
     for offset in [512 << 20, u64::MAX] {
-        image
-            .write(Effect::change(b"k", StringChange::SetRange { offset, bytes: b"v" }))
-            .unwrap();
+        change(&mut image, b"k", StringChange::SetRange { offset, bytes: b"v" });
         assert_eq!(image.peek(b"k").unwrap().map(|entry| entry.key().len()), None);
     }
 }
@@ -659,14 +596,13 @@ fn an_expiry_that_cannot_be_stored_is_none_on_the_primary_either() {
 #[test]
 fn renaming_or_copying_a_key_to_itself_changes_nothing() {
     let mut image = primary();
-    image
-        .write(Effect::change(
-            b"k",
-            HashChange::Set {
-                pairs: vec![(b"f", b"v")],
-            },
-        ))
-        .unwrap();
+    change(
+        &mut image,
+        b"k",
+        HashChange::Set {
+            pairs: vec![(b"f", b"v")],
+        },
+    );
     let before = dump(&image);
     image.write(Effect::Rename { from: b"k", to: b"k" }).unwrap();
     image.write(Effect::Copy { from: b"k", to: b"k" }).unwrap();

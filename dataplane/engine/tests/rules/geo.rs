@@ -2,7 +2,7 @@
 
 use tenure_engine::Random;
 
-use crate::harness::Shard;
+use crate::harness::{Shard, after};
 
 #[test]
 fn a_search_finds_exactly_the_members_within_its_radius() {
@@ -29,8 +29,7 @@ fn a_search_finds_exactly_the_members_within_its_radius() {
 
 #[test]
 fn scores_that_are_no_geohashes_and_endless_areas_have_a_reply() {
-    let mut shard = Shard::new();
-    shard.run("ZADD g -inf a -1 b 0.5 c 1e19 d inf e");
+    let mut shard = after(&["ZADD g -inf a -1 b 0.5 c 1e19 d inf e"]);
     for line in [
         "GEOPOS g a b c d e",
         "GEOHASH g a b c d e",

@@ -1,12 +1,13 @@
 //! Runs commands on a primary, and replays their effects on a replica. After each command both must contain the same data.
 
 use tenure_engine::command::{Call, Command};
+use tenure_engine::rdb::{self, RdbError};
 pub(crate) use tenure_engine::testing::{TextReply, words};
 use tenure_engine::{
-    CommandError, Cursor, DatabaseNumber, Entry, Image, ImageOptions, Mode, OwnedArgs, Protocol, Random, Reply,
-    ValueRef,
+    Applied, Change, CommandError, Cursor, DatabaseNumber, Effect, Entry, Image, ImageOptions, Mode, OwnedArgs,
+    Protocol, Random, Reply, ValueRef,
 };
-use tenure_types::{EvictionPolicy, WallTime};
+use tenure_types::WallTime;
 
 /// Time at which every test begins.
 pub(crate) const START_MILLIS: u64 = 1_700_000_000_000;
@@ -28,12 +29,7 @@ pub(crate) struct Shard {
 }
 
 pub(crate) fn options() -> ImageOptions {
-    ImageOptions {
-        seed: 7,
-        memory_bytes_max: None,
-        policy: EvictionPolicy::NoEviction,
-        request_bytes_max: 8 << 20,
-    }
+    ImageOptions::unlimited(7, 8 << 20)
 }
 
 /// Returns the time this many milliseconds after the start.
@@ -48,11 +44,31 @@ pub(crate) fn primary() -> Image {
     image
 }
 
+/// Applies a change to a key.
+pub(crate) fn change<'a>(image: &mut Image, key: &'a [u8], change: impl Into<Change<'a>>) -> Applied {
+    image.write(Effect::change(key, change)).unwrap()
+}
+
+/// Reads all keys of an RDB file into a new image.
+pub(crate) fn read_rdb(file: &[u8]) -> Result<(Image, rdb::Read), RdbError> {
+    let mut image = Image::new(options());
+    let read = rdb::read(file, &mut image, |_, _| true)?;
+    Ok((image, read))
+}
+
+/// Returns a shard that has run these lines without an error.
+pub(crate) fn after(lines: &[&str]) -> Shard {
+    let mut shard = Shard::new();
+    for line in lines {
+        let reply = shard.run(line);
+        assert!(!reply.starts_with("(error)"), "{line}: {reply}");
+    }
+    shard
+}
+
 /// Returns a shard with a hash at `h`.
 pub(crate) fn with_hash() -> Shard {
-    let mut shard = Shard::new();
-    shard.run("HSET h field value");
-    shard
+    after(&["HSET h field value"])
 }
 
 /// Returns the strings in a reply.
@@ -134,15 +150,7 @@ impl Shard {
         self.primary.begin_turn(now, Mode::Primary);
         self.primary.forget_lookups();
         self.primary.select(self.database);
-        let mut call = Call {
-            args: args.as_args(),
-            image: &mut self.primary,
-            random: &mut self.random,
-            reply,
-            wait: None,
-            is_retry: false,
-            log_space_bytes: usize::MAX,
-        };
+        let mut call = Call::new(args.as_args(), &mut self.primary, &mut self.random, reply);
         (command.run)(&mut call)?;
         self.primary.sample_command(&command.spec, args.as_args());
         Ok(())

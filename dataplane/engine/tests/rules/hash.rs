@@ -3,16 +3,7 @@
 
 use tenure_engine::Protocol;
 
-use crate::harness::{self, Shard, WRONG_TYPE};
-
-/// Returns a shard after these commands.
-fn after(lines: &[&str]) -> Shard {
-    let mut shard = Shard::new();
-    for line in lines {
-        shard.run(line);
-    }
-    shard
-}
+use crate::harness::{self, Shard, WRONG_TYPE, after};
 
 /// Whether a line writes nothing to the log.
 fn writes_nothing(shard: &mut Shard, line: &str) -> bool {

@@ -6,19 +6,10 @@ use tenure_engine::{
 };
 use tenure_types::WallTime;
 
-use crate::harness::{START_MILLIS, Shard, TextReply, find, run_any, words};
+use crate::harness::{START_MILLIS, Shard, TextReply, after, find, run_any, words};
 
 /// Numbers of fields of a packed hash, and of one whose table has many leaves.
 const SIZES: [usize; 2] = [20, 5_000];
-
-fn after(lines: &[&str]) -> Shard {
-    let mut shard = Shard::new();
-    for line in lines {
-        let reply = shard.run(line);
-        assert!(!reply.starts_with("(error)"), "{line}: {reply}");
-    }
-    shard
-}
 
 /// Returns a list of integers as a reply shows it.
 fn integers(numbers: &[i64]) -> String {
@@ -39,15 +30,8 @@ fn run_on(image: &mut Image, line: &str) -> Result<String, CommandError> {
     let words = words(line);
     let args: OwnedArgs = words.iter().collect();
     let mut reply = TextReply::new(tenure_engine::Protocol::Resp2);
-    (find(&words).unwrap().run)(&mut Call {
-        args: args.as_args(),
-        image,
-        random: &mut Random::new(1),
-        reply: &mut reply,
-        wait: None,
-        is_retry: false,
-        log_space_bytes: usize::MAX,
-    })?;
+    let mut random = Random::new(1);
+    (find(&words).unwrap().run)(&mut Call::new(args.as_args(), image, &mut random, &mut reply))?;
     Ok(reply.finish())
 }
 

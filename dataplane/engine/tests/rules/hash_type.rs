@@ -2,31 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tenure_engine::{Cursor, Effect, Hash, HashChange, HashField, Image, Mode, Random};
-use tenure_types::WallTime;
+use tenure_engine::{Cursor, Hash, HashChange, HashField, Image, Random};
 
-use crate::harness::{self, options};
-
-fn image() -> Image {
-    let mut image = Image::new(options());
-    image.begin_turn(WallTime::from_unix_millis(harness::START_MILLIS), Mode::Primary);
-    image
-}
+use crate::harness::{change, primary};
 
 fn set(image: &mut Image, field: &[u8], value: &[u8]) -> usize {
     let pairs = vec![(field, value)];
-    image
-        .write(Effect::change(b"h", HashChange::Set { pairs }))
-        .unwrap()
-        .added
+    change(image, b"h", HashChange::Set { pairs }).added
 }
 
 fn remove(image: &mut Image, field: &[u8]) -> usize {
     let fields = vec![field];
-    image
-        .write(Effect::change(b"h", HashChange::Remove { fields }))
-        .unwrap()
-        .removed
+    change(image, b"h", HashChange::Remove { fields }).removed
 }
 
 fn hash(image: &mut Image) -> &Hash {
@@ -52,7 +39,7 @@ fn a_hash_is_packed_until_it_has_too_many_fields_or_too_long_ones() {
         (1, 20_000, 20_000, "hashtable"),
     ];
     for (fields, field_len, value_len, encoding) in cases {
-        let mut image = image();
+        let mut image = primary();
         for number in 0..fields {
             let field = format!("{number:0>field_len$}");
             set(&mut image, field.as_bytes(), &vec![b'v'; value_len]);
@@ -66,7 +53,7 @@ fn a_hash_is_packed_until_it_has_too_many_fields_or_too_long_ones() {
 
 #[test]
 fn once_a_table_a_hash_stays_one() {
-    let mut image = image();
+    let mut image = primary();
     set(&mut image, b"f", &[b'v'; 65]);
     set(&mut image, b"f", b"short");
     assert_eq!(encoding(&mut image), "hashtable");
@@ -75,7 +62,7 @@ fn once_a_table_a_hash_stays_one() {
 
 #[test]
 fn a_packed_hash_keeps_its_fields_in_the_order_they_came() {
-    let mut image = image();
+    let mut image = primary();
     for field in ["b", "a", "c"] {
         assert_eq!(set(&mut image, field.as_bytes(), b"1"), 1);
     }
@@ -87,7 +74,7 @@ fn a_packed_hash_keeps_its_fields_in_the_order_they_came() {
 
 #[test]
 fn a_packed_hash_gives_memory_back_as_its_fields_go() {
-    let mut image = image();
+    let mut image = primary();
     for number in 0..100 {
         set(&mut image, format!("{number}").as_bytes(), &[b'v'; 60]);
     }
@@ -101,7 +88,7 @@ fn a_packed_hash_gives_memory_back_as_its_fields_go() {
 
 #[test]
 fn a_hash_without_fields_is_gone() {
-    let mut image = image();
+    let mut image = primary();
     set(&mut image, b"", b"");
     assert_eq!(hash(&mut image).get(b"").unwrap().value, b"");
     assert_eq!(remove(&mut image, b"none"), 0);
@@ -114,7 +101,7 @@ fn a_hash_without_fields_is_gone() {
 fn a_hash_holds_what_a_map_would() {
     for seed in 0..3 {
         println!("seed {seed}");
-        let (mut image, mut model, mut random) = (image(), BTreeMap::new(), Random::new(seed));
+        let (mut image, mut model, mut random) = (primary(), BTreeMap::new(), Random::new(seed));
         for step in 0..6_000 {
             let field = random.below(40 + step / 4).to_string().into_bytes();
             let value = vec![b'v'; random.below(9)];
@@ -142,7 +129,7 @@ fn a_hash_holds_what_a_map_would() {
 #[test]
 fn a_scan_sees_fields_that_stay_exactly_once_even_if_the_hash_grows_meanwhile() {
     for start in [5, 100, 128, 129, 3_000] {
-        let mut image = image();
+        let mut image = primary();
         for number in 0..start {
             set(&mut image, format!("stays {number}").as_bytes(), b"v");
         }

@@ -1,6 +1,6 @@
 //! Existence and names of keys. Replies are those of redis 7.0.15, with `cluster-enabled yes` where clustering matters.
 
-use crate::harness::{self, Shard};
+use crate::harness::{self, Shard, after};
 
 /// DUMP payload of a hash with the field `f` and the value `v`, from redis 7.0.15.
 const HASH_PAYLOAD: &str = "\"\\x10\\x0d\\x0d\\x00\\x00\\x00\\x02\\x00\\x81\\x66\\x02\\x81\\x76\\x02\\xff\\x0a\\x00\
@@ -205,8 +205,7 @@ fn answers_about_all_keys_say_so() {
 
 #[test]
 fn keys_that_were_looked_up_are_noted_whether_or_not_they_are_there() {
-    let mut shard = Shard::new();
-    shard.run("SET a 1");
+    let mut shard = after(&["SET a 1"]);
     for line in [
         "EXISTS a b",
         "RENAME a b",

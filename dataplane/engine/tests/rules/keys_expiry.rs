@@ -1,6 +1,6 @@
 //! Expiry of keys. Replies are those of redis 7.0.15.
 
-use crate::harness::{START_MILLIS, Shard};
+use crate::harness::{START_MILLIS, Shard, after};
 
 const NX_ALONE: &str = "(error) ERR NX and XX, GT or LT options at the same time are not compatible";
 
@@ -31,8 +31,7 @@ fn all_four_ways_to_set_an_expiry_mean_the_same() {
 
 #[test]
 fn keys_without_expiry_and_keys_that_are_not_there_are_told_apart() {
-    let mut shard = Shard::new();
-    shard.run("SET k v");
+    let mut shard = after(&["SET k v"]);
     for name in ["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"] {
         shard.check(&[
             (&format!("{name} k"), "(integer) -1"),
@@ -115,8 +114,7 @@ fn conditions_are_held_against_the_expiry_there_is() {
         (Some(100), "-1 GT", false),
     ];
     for (before, asked, done) in cases {
-        let mut shard = Shard::new();
-        shard.run("SET k v");
+        let mut shard = after(&["SET k v"]);
         if let Some(seconds) = before {
             shard.run(&format!("EXPIRE k {seconds}"));
         }

@@ -30,15 +30,7 @@ fn run(shard: &mut Shard, mode: Mode, line: &str) -> (String, Vec<u8>) {
     let args: OwnedArgs = words.iter().collect();
     shard.replica.begin_turn(LATER, mode);
     let mut reply = TextReply::new(shard.protocol);
-    let mut call = Call {
-        args: args.as_args(),
-        image: &mut shard.replica,
-        random: &mut shard.random,
-        reply: &mut reply,
-        wait: None,
-        is_retry: false,
-        log_space_bytes: usize::MAX,
-    };
+    let mut call = Call::new(args.as_args(), &mut shard.replica, &mut shard.random, &mut reply);
     if let Err(error) = (command.run)(&mut call) {
         reply = TextReply::new(shard.protocol);
         reply.error(error.to_string().as_bytes());

@@ -3,7 +3,7 @@
 use tenure_engine::ImageOptions;
 use tenure_types::EvictionPolicy;
 
-use crate::harness::{self, Shard};
+use crate::harness::{self, Shard, after};
 
 #[test]
 fn the_encoding_of_a_string_follows_from_what_it_is() {
@@ -82,15 +82,13 @@ fn looking_at_a_key_leaves_its_idle_time_and_using_it_ends_it() {
         "KEYS *",
         "SCAN 0",
     ] {
-        let mut shard = Shard::new();
-        shard.run("SET k v");
+        let mut shard = after(&["SET k v"]);
         shard.pass(5_000);
         shard.run(look);
         assert_eq!(shard.run("OBJECT IDLETIME k"), "(integer) 5", "{look}");
     }
     for usage in ["TOUCH k", "GET k", "DUMP k", "EXPIRE k 100", "COPY k c"] {
-        let mut shard = Shard::new();
-        shard.run("SET k v");
+        let mut shard = after(&["SET k v"]);
         shard.pass(5_000);
         shard.run(usage);
         assert_eq!(shard.run("OBJECT IDLETIME k"), "(integer) 0", "{usage}");
@@ -177,8 +175,7 @@ fn memory_usage_grows_with_what_a_key_holds() {
 #[test]
 fn samples_are_accepted_and_checked() {
     let syntax = "(error) ERR syntax error";
-    let mut shard = Shard::new();
-    shard.run("SET k v");
+    let mut shard = after(&["SET k v"]);
     let usage = shard.run("MEMORY USAGE k");
     shard.check(&[
         ("MEMORY USAGE k SAMPLES 0", &usage),

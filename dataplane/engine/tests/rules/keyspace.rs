@@ -2,16 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use tenure_engine::{Cursor, Effect, Image, Mode, Random, StringChange, key_slot};
-use tenure_types::WallTime;
+use tenure_engine::{Cursor, Effect, Image, Random, StringChange, key_slot};
 
-use crate::harness::{self, options};
-
-fn image() -> Image {
-    let mut image = Image::new(options());
-    image.begin_turn(WallTime::from_unix_millis(harness::START_MILLIS), Mode::Primary);
-    image
-}
+use crate::harness::{change, primary};
 
 fn set(image: &mut Image, key: &[u8], value: &[u8]) -> usize {
     let expires_at = None;
@@ -20,7 +13,7 @@ fn set(image: &mut Image, key: &[u8], value: &[u8]) -> usize {
 
 #[test]
 fn every_lookup_is_noted_whether_or_not_there_is_a_key() {
-    let mut image = image();
+    let mut image = primary();
     set(&mut image, b"there", b"v");
     image.forget_lookups();
     image.string(b"there").unwrap();
@@ -32,7 +25,7 @@ fn every_lookup_is_noted_whether_or_not_there_is_a_key() {
 
 #[test]
 fn a_scan_goes_through_the_slots_in_order_and_sees_each_key_once() {
-    let mut image = image();
+    let mut image = primary();
     let mut keys = BTreeSet::new();
     for number in 0..5_000 {
         let key = if number % 2 == 0 {
@@ -57,7 +50,7 @@ fn a_scan_goes_through_the_slots_in_order_and_sees_each_key_once() {
 
 #[test]
 fn a_value_of_any_length_is_kept_and_its_memory_given_back() {
-    let mut image = image();
+    let mut image = primary();
     let empty_bytes = image.memory_bytes();
     for key_len in [0, 1, 100, 1_000, 1_030] {
         let key = vec![b'k'; key_len];
@@ -78,11 +71,9 @@ fn a_value_of_any_length_is_kept_and_its_memory_given_back() {
 
 #[test]
 fn a_string_that_grows_byte_by_byte_does_not_move_each_time() {
-    let (mut image, mut moves, mut bytes_before) = (image(), 0, 0);
+    let (mut image, mut moves, mut bytes_before) = (primary(), 0, 0);
     for len in 1..=100_000 {
-        image
-            .write(Effect::change(b"k", StringChange::Append { suffix: b"x" }))
-            .unwrap();
+        change(&mut image, b"k", StringChange::Append { suffix: b"x" });
         image.take_effects();
         image.forget_lookups();
         let bytes = image.memory_bytes();
@@ -96,7 +87,7 @@ fn a_string_that_grows_byte_by_byte_does_not_move_each_time() {
 
 #[test]
 fn replacing_a_value_changes_neither_the_count_nor_what_is_forgotten_of_it() {
-    let mut image = image();
+    let mut image = primary();
     assert_eq!(set(&mut image, b"k", b"first"), 1);
     let before = image.memory_bytes();
     assert_eq!(set(&mut image, b"k", b"other"), 0);
@@ -105,7 +96,7 @@ fn replacing_a_value_changes_neither_the_count_nor_what_is_forgotten_of_it() {
 
 #[test]
 fn a_random_key_is_one_of_the_keys() {
-    let mut image = image();
+    let mut image = primary();
     let mut random = Random::new(1);
     assert!(image.keyspace().selected().random(&mut random).is_none());
     for number in 0..50 {

@@ -4,17 +4,14 @@ use std::fmt::Write;
 
 use tenure_engine::{Effect, Effects, List, ListChange, ListEnd, Random};
 
-use crate::harness::{self, Shard};
+use crate::harness::{self, Shard, after, change};
 use crate::payload::{bytes, restored, sealed, unquoted};
 
 fn shard_with(elements: usize) -> Shard {
-    let mut shard = Shard::new();
-    let mut line = "RPUSH l".to_owned();
-    for number in 0..elements {
-        write!(line, " element:{}", number % 100).unwrap();
-    }
-    shard.run(&line);
-    shard
+    let words: String = (0..elements)
+        .map(|number| format!(" element:{}", number % 100))
+        .collect();
+    after(&[&format!("RPUSH l{words}")])
 }
 
 #[test]
@@ -205,8 +202,7 @@ fn some_command(random: &mut Random) -> String {
 /// Effects in the log are applied whatever the key holds.
 #[test]
 fn effects_on_another_type_begin_anew_or_do_nothing() {
-    let mut shard = Shard::new();
-    shard.run("SET k x");
+    let mut shard = after(&["SET k x"]);
     let image = &mut shard.primary;
     let (key, element, place) = (b"k".as_slice(), b"e".as_slice(), 0);
     let (left, right) = (ListEnd::Left, ListEnd::Right);
@@ -239,35 +235,29 @@ fn effects_on_another_type_begin_anew_or_do_nothing() {
         image.write(effect).unwrap();
     }
     assert_eq!(image.string(key), Ok(Some(b"x".as_slice())));
-    let applied = image
-        .write(Effect::change(
-            key,
-            ListChange::Push {
-                end: right,
-                elements: vec![element, element],
-            },
-        ))
-        .unwrap();
+    let applied = change(
+        image,
+        key,
+        ListChange::Push {
+            end: right,
+            elements: vec![element, element],
+        },
+    );
     assert_eq!((applied.added, applied.removed), (2, 0));
     // These indexes don't exist.
     for place in [3, u64::MAX] {
-        image
-            .write(Effect::change(key, ListChange::Insert { index: place, element }))
-            .unwrap();
-        image
-            .write(Effect::change(key, ListChange::Set { index: place, element }))
-            .unwrap();
+        change(image, key, ListChange::Insert { index: place, element });
+        change(image, key, ListChange::Set { index: place, element });
     }
     assert_eq!(image.get::<&List>(key).unwrap().unwrap().len(), 2);
-    let applied = image
-        .write(Effect::change(
-            key,
-            ListChange::Pop {
-                end: right,
-                count: u64::MAX,
-            },
-        ))
-        .unwrap();
+    let applied = change(
+        image,
+        key,
+        ListChange::Pop {
+            end: right,
+            count: u64::MAX,
+        },
+    );
     assert_eq!((applied.added, applied.removed), (0, 2));
     assert!(image.keyspace().is_empty());
     assert_eq!(Effects::of(&image.take_effects()).count(), 12);

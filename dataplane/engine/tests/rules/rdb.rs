@@ -1,12 +1,12 @@
 //! RDB files that are written here. `dataplane/compat` tests that other servers read them, and that their files are read here.
 
-use tenure_engine::rdb::{self, RdbError, Written};
+use tenure_engine::rdb::{self, Written};
 use tenure_engine::{
     Effect, HashChange, Image, ListChange, ListEnd, MetadataChange, Random, Score, SetChange, SortedSetChange,
 };
 use tenure_types::WallTime;
 
-use crate::harness::{self, Shard, dump, options};
+use crate::harness::{self, Shard, after, change, dump, options, read_rdb};
 
 fn written(image: &Image) -> Vec<u8> {
     let mut file = Vec::new();
@@ -14,12 +14,6 @@ fn written(image: &Image) -> Vec<u8> {
     let (keys, bytes) = (image.keyspace().len() as u64, file.len() as u64);
     assert_eq!(written, Written { keys, bytes });
     file
-}
-
-fn read(file: &[u8]) -> Result<(Image, rdb::Read), RdbError> {
-    let mut image = Image::new(options());
-    let read = rdb::read(file, &mut image, |_, _| true)?;
-    Ok((image, read))
 }
 
 fn text(random: &mut Random) -> Vec<u8> {
@@ -59,21 +53,16 @@ fn write_some(image: &mut Image, random: &mut Random) {
             image.write(Effect::Remove { key }).unwrap();
             let element = |(score, member): &'_ (Vec<u8>, Vec<u8>)| (score.len(), member.clone());
             let elements: Vec<_> = texts.iter().map(element).collect();
-            #[allow(clippy::cast_precision_loss, reason = "below 2^53")]
             let score = |length: usize| Score::new(length as f64 / -7.0).unwrap();
             let elements = elements.iter().map(|(length, member)| (score(*length), &member[..]));
             let elements = elements.collect();
-            image
-                .write(Effect::change(key, SortedSetChange::Add { elements }))
-                .unwrap();
+            change(image, key, SortedSetChange::Add { elements });
         }
         3 => {
             image.write(Effect::Remove { key }).unwrap();
             let elements = texts.iter().flat_map(|(one, other)| [&one[..], other]).collect();
             let end = ListEnd::Left;
-            image
-                .write(Effect::change(key, ListChange::Push { end, elements }))
-                .unwrap();
+            change(image, key, ListChange::Push { end, elements });
         }
         4 => {
             image.write(Effect::Remove { key }).unwrap();
@@ -97,7 +86,7 @@ fn what_is_written_is_read_back() {
             write_some(&mut image, &mut random);
         }
         let file = written(&image);
-        let (copy, read) = read(&file).unwrap();
+        let (copy, read) = read_rdb(&file).unwrap();
         assert!(dump(&copy) == dump(&image));
         assert_eq!(copy.digest(), image.digest());
         assert_eq!((read.keys, read.skipped), (image.keyspace().len() as u64, 0));
@@ -108,15 +97,12 @@ fn what_is_written_is_read_back() {
 
 #[test]
 fn stored_bytes_never_change() {
-    let mut shard = Shard::new();
-    for line in [
+    let shard = after(&[
         "SET s hello PXAT 1700000060000",
         "SET i -129",
         "HSET h f v",
         "ZADD z 1.5 b -inf a",
-    ] {
-        shard.run(line);
-    }
+    ]);
     let file = written(&shard.primary);
     let expected = b"REDIS0008\xfa\ntenure-ver\x050.1.0\xfe\x00\xfb\x04\x01\
         \xfc`R\xe6\xcf\x8b\x01\x00\x00\x00\x01s\x05hello\

@@ -1,9 +1,9 @@
 //! Exports: RDB files that are written while the keys change. The replay test of the server tries them with all commands.
 
-use tenure_engine::rdb::{self, Content, ExportError};
+use tenure_engine::rdb::{Content, ExportError};
 use tenure_engine::{Image, Random};
 
-use crate::harness::{Shard, options};
+use crate::harness::{Shard, read_rdb};
 
 const UNLIMITED: usize = usize::MAX;
 
@@ -32,9 +32,7 @@ fn finish(shard: &mut Shard, mut between: impl FnMut(&mut Shard)) -> Result<Vec<
 }
 
 fn loaded(file: &[u8]) -> Image {
-    let mut image = Image::new(options());
-    rdb::read(file, &mut image, |_, _| true).unwrap();
-    image
+    read_rdb(file).unwrap().0
 }
 
 #[test]

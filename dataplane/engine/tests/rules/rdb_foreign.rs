@@ -6,7 +6,7 @@ use tenure_engine::{
 };
 use tenure_types::WallTime;
 
-use crate::harness::{self, dump, options};
+use crate::harness::{self, change, dump, options};
 
 const KEY: &[u8] = b"\x00\x01k\x01v";
 
@@ -159,9 +159,7 @@ fn old_and_packed_values_are_read_as_their_plain_forms() {
         (score(1.5), b"b"),
         (score(f64::INFINITY), b"c"),
     ];
-    expected
-        .write(Effect::change(b"z", SortedSetChange::Add { elements }))
-        .unwrap();
+    change(&mut expected, b"z", SortedSetChange::Add { elements });
     let pairs = vec![(&b"f"[..], &b"v"[..]), (b"g", b"100")];
     expected.write(Effect::change(b"h", HashChange::Set { pairs })).unwrap();
     // Before version 5 there is no checksum, not even an empty one.
@@ -185,15 +183,14 @@ fn lists_are_read_in_every_way_in_which_they_were_written() {
         b"\x12\x01l\x02\x01\x01a\x02\x0e\x0e\0\0\0\x03\0\x02\x01\x80\x01\xde\xd4\x02\xff",
     ];
     let mut expected = Image::new(options());
-    expected
-        .write(Effect::change(
-            b"l",
-            ListChange::Push {
-                end: ListEnd::Right,
-                elements: vec![b"a", b"2", b"", b"-300"],
-            },
-        ))
-        .unwrap();
+    change(
+        &mut expected,
+        b"l",
+        ListChange::Push {
+            end: ListEnd::Right,
+            elements: vec![b"a", b"2", b"", b"-300"],
+        },
+    );
     for section in written {
         let (image, _) = read("REDIS0010", &[section]).unwrap();
         assert_eq!(dump(&image), dump(&expected), "{}", section.escape_ascii());
@@ -386,13 +383,9 @@ fn whole() -> Vec<u8> {
     let pairs = vec![(&b"f"[..], &b"1"[..]), (b"g", b"70000")];
     image.write(Effect::change(b"h", HashChange::Set { pairs })).unwrap();
     let elements = vec![(Score::ONE, &b"m"[..])];
-    image
-        .write(Effect::change(b"z", SortedSetChange::Add { elements }))
-        .unwrap();
+    change(&mut image, b"z", SortedSetChange::Add { elements });
     let (end, elements) = (ListEnd::Right, vec![&b"e"[..], b"12"]);
-    image
-        .write(Effect::change(b"l", ListChange::Push { end, elements }))
-        .unwrap();
+    change(&mut image, b"l", ListChange::Push { end, elements });
     let members = vec![&b"m"[..], b"5"];
     image.write(Effect::change(b"u", SetChange::Add { members })).unwrap();
     let (name, code) = (b"a", b"#!lua name=a\n");

@@ -1,11 +1,11 @@
 //! RDB files that real servers saved: each key is read as it was written, and an error names content that is not supported.
 //! `golden/rdb/README.md` describes the servers, and how the files were made.
 
-use tenure_engine::rdb::{self, Dialect, RdbError, Read, Target};
+use tenure_engine::rdb::{self, Dialect, Target};
 use tenure_engine::{Cursor, Entry, Image, ValueRef};
 use tenure_types::WallTime;
 
-use crate::harness::{Shard, options};
+use crate::harness::{Shard, options, read_rdb};
 
 /// Commands that each server ran.
 const KEYS: &str = include_str!("golden/rdb/keys.txt");
@@ -17,12 +17,6 @@ macro_rules! golden {
     ($name:literal) => {
         ($name, include_bytes!(concat!("golden/rdb/", $name, ".rdb")).as_slice())
     };
-}
-
-fn read(file: &[u8]) -> Result<(Image, Read), RdbError> {
-    let mut image = Image::new(options());
-    let read = rdb::read(file, &mut image, |_, _| true)?;
-    Ok((image, read))
 }
 
 #[test]
@@ -47,7 +41,7 @@ fn every_key_that_a_server_saved_is_read_as_it_was_written() {
         let mut expected: Vec<_> = lines.filter(was_known).collect();
         expected.sort_unstable();
 
-        let (image, read) = read(file).unwrap();
+        let (image, read) = read_rdb(file).unwrap();
         assert_eq!(commands(&image), expected);
         assert_eq!((read.skipped, image.metadata().libraries.len()), (0, libraries));
 
@@ -69,7 +63,7 @@ fn lists_that_a_server_saved_are_read_as_they_were_written() {
     ];
     for ((name, file), expected) in files {
         println!("{name}");
-        assert_eq!(commands(&read(file).unwrap().0), expected);
+        assert_eq!(commands(&read_rdb(file).unwrap().0), expected);
     }
 }
 
@@ -77,7 +71,7 @@ fn lists_that_a_server_saved_are_read_as_they_were_written() {
 #[test]
 fn keys_of_a_slot_that_a_server_was_still_getting_are_left_out() {
     let (_, file) = golden!("valkey-9.1.2-importing");
-    let (image, read) = read(file).unwrap();
+    let (image, read) = read_rdb(file).unwrap();
     let expected = ["a", "d", "e", "foo"].map(|key| format!("SET \"{key}\" \"value of {key}\""));
     assert_eq!(commands(&image), expected);
     assert_eq!(read.skipped, 1);
@@ -91,7 +85,7 @@ fn every_set_that_a_server_saved_is_read_as_it_was_written() {
         (golden!("redis-6.2.14-set-of-numbers"), "SADD \"k\" \"1\" \"2\""),
         (golden!("redis-7.2.6-set"), "SADD \"k\" \"a\" \"b\""),
     ] {
-        assert_eq!(commands(&read(file).unwrap().0), [expected], "{name}");
+        assert_eq!(commands(&read_rdb(file).unwrap().0), [expected], "{name}");
     }
 }
 
@@ -103,7 +97,11 @@ fn every_stream_that_a_server_saved_is_read_or_skipped() {
         golden!("redis-7.0.15-stream"),
         golden!("redis-7.2.6-stream"),
     ] {
-        assert_eq!(commands(&read(file).unwrap().0), [r#"XADD "k" 1-1 "f" "v""#], "{name}");
+        assert_eq!(
+            commands(&read_rdb(file).unwrap().0),
+            [r#"XADD "k" 1-1 "f" "v""#],
+            "{name}"
+        );
         let of_others = rdb::read(file, &mut Image::new(options()), |_, _| false).unwrap();
         assert_eq!(of_others.skipped, 1, "{name}");
     }
@@ -117,7 +115,7 @@ fn streams_of_redis_8_keep_their_entries_and_all_pending_entries() {
         (golden!("redis-8.8.0-stream"), r#"[["" "1"] ["c" "1"]]"#),
     ] {
         let mut shard = Shard::new();
-        (shard.primary, shard.replica) = (read(file).unwrap().0, read(file).unwrap().0);
+        (shard.primary, shard.replica) = (read_rdb(file).unwrap().0, read_rdb(file).unwrap().0);
         assert_eq!(shard.run("XLEN k"), "(integer) 3", "{name}");
         assert_eq!(
             shard.run("XPENDING k g"),
@@ -144,7 +142,7 @@ fn every_hash_with_expiring_fields_is_read_or_skipped_and_written_in_both_dialec
             "HMSET \"k\"{}\nHPEXPIREAT \"k\" 2145916800000 FIELDS 1 \"1\"",
             pairs.concat()
         );
-        let (image, _) = read(file).unwrap();
+        let (image, _) = read_rdb(file).unwrap();
         assert_eq!(commands(&image), [expected], "{name}");
 
         for (dialect, header) in [(Dialect::Valkey, b"VALKEY080"), (Dialect::Redis, b"REDIS0012")] {
@@ -155,7 +153,7 @@ fn every_hash_with_expiring_fields_is_read_or_skipped_and_written_in_both_dialec
             };
             rdb::write_for(target, &image, &[], &mut written).unwrap();
             assert!(written.starts_with(header));
-            assert_eq!(read(&written).unwrap().0.digest(), image.digest(), "{name}");
+            assert_eq!(read_rdb(&written).unwrap().0.digest(), image.digest(), "{name}");
         }
 
         let of_others = rdb::read(file, &mut Image::new(options()), |_, _| false).unwrap();
@@ -166,7 +164,7 @@ fn every_hash_with_expiring_fields_is_read_or_skipped_and_written_in_both_dialec
 #[test]
 fn keys_are_read_into_their_databases() {
     let (_, file) = golden!("valkey-9.1.2-database");
-    let (image, _) = read(file).unwrap();
+    let (image, _) = read_rdb(file).unwrap();
     let databases: Vec<_> = image.keyspace().databases().collect();
     assert_eq!((databases.len(), databases[0].number().get()), (1, 3));
     assert_eq!(commands(&image), ["SET \"k\" \"v\""]);
@@ -188,7 +186,7 @@ fn what_a_server_saved_and_we_cannot_hold_is_refused_by_name() {
     ];
     for ((name, file), expected) in files {
         println!("{name}");
-        let error = read(file).unwrap_err().to_string();
+        let error = read_rdb(file).unwrap_err().to_string();
         let (key, said) = error.split_once(" of the RDB file ").unwrap();
         assert!(key.starts_with("the key \"k\" at byte "), "{error}");
         assert_eq!(said, expected);

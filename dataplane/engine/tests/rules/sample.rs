@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tenure_engine::AccessKind::{self, Flush, Hit, Miss, Remove, Stored, Write};
 use tenure_engine::{Image, SampleBatch, SampleRate};
 
-use crate::harness::{START_MILLIS, Shard};
+use crate::harness::{START_MILLIS, Shard, after};
 
 fn take(shard: &mut Shard) -> SampleBatch {
     shard.primary.take_sample(SampleRate::ALL, true)
@@ -65,10 +65,7 @@ fn changes_that_are_taken_back_leave_the_sample() {
 
 #[test]
 fn a_sample_begins_with_the_stored_keys_of_all_databases_and_their_last_uses() {
-    let mut shard = Shard::new();
-    for line in ["SET a 1 EX 100", "SET expired 1 EX 1", "SELECT 3"] {
-        shard.run(line);
-    }
+    let mut shard = after(&["SET a 1 EX 100", "SET expired 1 EX 1", "SELECT 3"]);
     shard.pass(5_000);
     shard.run("SET a 1");
     let (first, second) = (take(&mut shard), take(&mut shard));

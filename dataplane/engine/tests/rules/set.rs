@@ -5,17 +5,12 @@ use std::fmt::Write;
 
 use tenure_engine::{Change, CommandError, Effect, Effects, Operation, Protocol, Random, Set, SetChange};
 
-use crate::harness::{self, Shard, quoted, words};
+use crate::harness::{self, Shard, after, change, quoted, words};
 use crate::payload::{bytes, restored, sealed, unquoted};
 
 fn shard_with(key: &str, members: usize) -> Shard {
-    let mut shard = Shard::new();
-    let mut line = format!("SADD {key}");
-    for number in 0..members {
-        write!(line, " member:{number:06}").unwrap();
-    }
-    shard.run(&line);
-    shard
+    let words: String = (0..members).map(|number| format!(" member:{number:06}")).collect();
+    after(&[&format!("SADD {key}{words}")])
 }
 
 #[test]
@@ -104,10 +99,7 @@ fn what_would_be_copied_to_be_undone_is_counted_and_bounded_before() {
     for number in 0..400 {
         let member = format!("{number:03}{}", "x".repeat(100_000));
         let members = vec![member.as_bytes()];
-        shard
-            .primary
-            .write(Effect::change(b"s", SetChange::Add { members }))
-            .unwrap();
+        change(&mut shard.primary, b"s", SetChange::Add { members });
     }
     shard.run_alone("SETRANGE other 5000000 x").unwrap();
     shard.run_alone("COPY other kept DB 1").unwrap();
@@ -248,21 +240,17 @@ fn some_command(random: &mut Random) -> String {
 /// Effects in the log are applied whatever the key holds.
 #[test]
 fn effects_on_another_type_begin_anew_or_do_nothing() {
-    let mut shard = Shard::new();
-    shard.run("SET k x");
+    let mut shard = after(&["SET k x"]);
     let (image, key) = (&mut shard.primary, b"k".as_slice());
     let members = vec![b"m".as_slice()];
-    image
-        .write(Effect::change(
-            key,
-            SetChange::Remove {
-                members: members.clone(),
-            },
-        ))
-        .unwrap();
-    image
-        .write(Effect::change(key, SetChange::RemoveRandom { count: 1, seed: 1 }))
-        .unwrap();
+    change(
+        image,
+        key,
+        SetChange::Remove {
+            members: members.clone(),
+        },
+    );
+    change(image, key, SetChange::RemoveRandom { count: 1, seed: 1 });
     assert_eq!(image.string(key), Ok(Some(b"x".as_slice())));
     let applied = image.write(Effect::change(key, SetChange::Add { members })).unwrap();
     assert_eq!(applied.added, 1);

@@ -2,7 +2,7 @@
 
 use tenure_engine::{ImageOptions, Random};
 
-use crate::harness::{Shard, options, roll_back_any, run_any};
+use crate::harness::{Shard, after, options, roll_back_any, run_any};
 
 fn any_change(random: &mut Random) -> String {
     let mut below = |limit| random.below(limit);
@@ -24,15 +24,12 @@ fn a_replica_has_the_same_stored_results_and_they_can_be_rolled_back() {
 
 #[test]
 fn patterns_treat_expired_keys_and_fields_as_missing() {
-    let mut shard = Shard::new();
-    for line in [
+    let mut shard = after(&[
         "RPUSH l 1 2",
         "MSETEX 1 w1 9 PX 10",
         "SET w2 5",
         "HSETEX h1 PX 10 FIELDS 1 f v",
-    ] {
-        shard.run(line);
-    }
+    ]);
     let line = "SORT l BY w* GET w* GET h*->f";
     shard.check(&[(line, r#"["5" (nil) "9" "v"]"#)]);
     shard.pass(10);

@@ -4,17 +4,14 @@ use std::fmt::Write;
 
 use tenure_engine::{CommandError, Effect, Effects, Random, Score, SortedSet, SortedSetChange};
 
-use crate::harness::{self, Shard, words};
+use crate::harness::{self, Shard, after, change, words};
 use crate::payload::{bytes, restored, sealed, unquoted};
 
 fn shard_with(key: &str, members: usize) -> Shard {
-    let mut shard = Shard::new();
-    let mut line = format!("ZADD {key}");
-    for number in 0..members {
-        write!(line, " {} member:{number:06}", number % 100).unwrap();
-    }
-    shard.run(&line);
-    shard
+    let words: String = (0..members)
+        .map(|number| format!(" {} member:{number:06}", number % 100))
+        .collect();
+    after(&[&format!("ZADD {key}{words}")])
 }
 
 #[test]
@@ -63,10 +60,7 @@ fn what_would_be_copied_to_be_undone_is_counted_and_bounded_before() {
     for number in 0..400 {
         let member = format!("{number:03}{}", "x".repeat(100_000));
         let elements = vec![(Score::ONE, member.as_bytes())];
-        shard
-            .primary
-            .write(Effect::change(b"z", SortedSetChange::Add { elements }))
-            .unwrap();
+        change(&mut shard.primary, b"z", SortedSetChange::Add { elements });
     }
     shard.run_alone("SETRANGE other 5000000 x").unwrap();
     shard.run_alone("COPY other kept DB 1").unwrap();
@@ -260,28 +254,19 @@ fn some_command(random: &mut Random) -> String {
 /// Effects in the log are applied whatever the key holds.
 #[test]
 fn effects_on_another_type_begin_anew_or_do_nothing() {
-    let mut shard = Shard::new();
-    shard.run("SET k x");
+    let mut shard = after(&["SET k x"]);
     let image = &mut shard.primary;
     let (key, ranks) = (b"k".as_slice(), 0..5);
-    image
-        .write(Effect::change(key, SortedSetChange::Remove { members: vec![b"m"] }))
-        .unwrap();
-    image
-        .write(Effect::change(
-            key,
-            SortedSetChange::RemoveRange { ranks: ranks.clone() },
-        ))
-        .unwrap();
+    change(image, key, SortedSetChange::Remove { members: vec![b"m"] });
+    change(image, key, SortedSetChange::RemoveRange { ranks: ranks.clone() });
     assert_eq!(image.string(key), Ok(Some(b"x".as_slice())));
-    let applied = image
-        .write(Effect::change(
-            key,
-            SortedSetChange::Add {
-                elements: vec![(tenure_engine::Score::ONE, b"m")],
-            },
-        ))
-        .unwrap();
+    let applied = change(
+        image,
+        key,
+        SortedSetChange::Add {
+            elements: vec![(tenure_engine::Score::ONE, b"m")],
+        },
+    );
     assert_eq!(applied.added, 1);
     assert_eq!(image.get::<&SortedSet>(key).unwrap().unwrap().len(), 1);
     let (from, to) = (b"none".as_slice(), key);
@@ -342,8 +327,7 @@ fn sorted_sets_that_make_no_sense_are_refused() {
 
 #[test]
 fn a_dump_has_the_lowest_version_with_scores_as_bits() {
-    let mut shard = Shard::new();
-    shard.run("ZADD z 1 a 2.5 12");
+    let mut shard = after(&["ZADD z 1 a 2.5 12"]);
     let dumped = unquoted(&shard.run("DUMP z"));
     let value = [
         &b"\x05\x02\xc0\x0c"[..],
@@ -360,8 +344,7 @@ fn a_dump_has_the_lowest_version_with_scores_as_bits() {
 
 #[test]
 fn noscores_leaves_the_scores_out() {
-    let mut shard = Shard::new();
-    shard.run("ZADD z 1 foo 2 bar");
+    let mut shard = after(&["ZADD z 1 foo 2 bar"]);
     shard.check(&[
         ("ZSCAN z 0 NOSCORES", "[\"0\" [\"foo\" \"bar\"]]"),
         ("ZSCAN z 0 MATCH f* noscores COUNT 5", "[\"0\" [\"foo\"]]"),

@@ -2,7 +2,7 @@
 
 use tenure_engine::{Image, ImageOptions, Random, rdb};
 
-use crate::harness::{START_MILLIS, Shard, options, run_any};
+use crate::harness::{START_MILLIS, Shard, options, read_rdb, run_any};
 
 /// Returns a shard whose stream `s` has the IDs 1 to `entries`, and an unread group `g`.
 fn filled(entries: usize, options: ImageOptions) -> Shard {
@@ -19,8 +19,7 @@ fn file_of(image: &Image) -> Vec<u8> {
 }
 
 fn loaded(file: &[u8]) -> Result<Image, rdb::RdbError> {
-    let mut image = Image::new(options());
-    rdb::read(file, &mut image, |_, _| true).map(|_| image)
+    read_rdb(file).map(|(image, _)| image)
 }
 
 /// Returns a random command that changes the stream `s`. Values of 1,500 bytes make many nodes.

@@ -151,15 +151,8 @@ fn an_expired_key_is_no_null_where_its_deletion_cannot_be_logged() {
     let later = WallTime::from_unix_millis(shard.now_millis + 10_000);
     shard.primary.begin_turn(later, Mode::Starved);
     let args: OwnedArgs = ["MGET", "k"].iter().collect();
-    let mut call = Call {
-        args: args.as_args(),
-        image: &mut shard.primary,
-        random: &mut shard.random,
-        reply: &mut TextReply::new(shard.protocol),
-        wait: None,
-        is_retry: false,
-        log_space_bytes: usize::MAX,
-    };
+    let mut reply = TextReply::new(shard.protocol);
+    let mut call = Call::new(args.as_args(), &mut shard.primary, &mut shard.random, &mut reply);
     let outcome = (find(&words("MGET")).unwrap().run)(&mut call);
     assert_eq!(outcome, Err(tenure_engine::CommandError::NoCreditToExpire));
 }

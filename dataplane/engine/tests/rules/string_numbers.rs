@@ -1,6 +1,6 @@
 //! Numbers in strings.
 
-use crate::harness::{NOT_AN_INTEGER, Shard};
+use crate::harness::{NOT_AN_INTEGER, Shard, after};
 
 const NOT_A_FLOAT: &str = "(error) ERR value is not a valid float";
 const OVERFLOW: &str = "(error) ERR increment or decrement would overflow";
@@ -140,8 +140,7 @@ fn what_is_no_finite_number_is_refused() {
 #[test]
 fn another_type_is_not_counted() {
     let wrong_type = "(error) WRONGTYPE Operation against a key holding the wrong kind of value";
-    let mut shard = Shard::new();
-    shard.run("HSET h field 1");
+    let mut shard = after(&["HSET h field 1"]);
     shard.check(&[
         ("INCR h", wrong_type),
         ("DECRBY h 1", wrong_type),

@@ -1,5 +1,4 @@
 //! Comparison of the table with a `BTreeMap` under random changes. A failure prints the seed.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,7 +2,6 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use tenure_types::EvictionPolicy;
 
 use super::*;
 use crate::types::Value;
@@ -181,12 +180,7 @@ fn write_list(image: &mut Image, dice: &mut Dice) -> Applied {
 }
 
 fn image() -> Image {
-    let mut image = Image::new(ImageOptions {
-        seed: 7,
-        memory_bytes_max: None,
-        policy: EvictionPolicy::NoEviction,
-        request_bytes_max: 8 << 20,
-    });
+    let mut image = Image::new(ImageOptions::unlimited(7, 8 << 20));
     image.begin_turn(WallTime::from_unix_millis(500), Mode::Primary);
     image
 }

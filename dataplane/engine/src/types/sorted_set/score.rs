@@ -133,7 +133,6 @@ impl Encoded<'_> for Score {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     /// `ZADD` and `ZSCORE` of Redis 7.4.7 give the same results.

@@ -1,5 +1,4 @@
 //! Comparison of lists with a `Vec` under random changes. A failure prints the seed.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
 use crate::Random;

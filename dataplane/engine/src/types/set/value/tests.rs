@@ -1,5 +1,4 @@
 //! Comparison of sets with a `BTreeSet` under random changes, where a failure prints the seed; encodings, memory and draws.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,4 @@
 //! Comparison of sorted sets with a `BTreeSet` under random changes. A failure prints the seed.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -123,7 +122,6 @@ fn a_sorted_set_holds_what_a_btreeset_holds() {
 fn nodes_that_vanish_and_join_leave_the_order_as_it_was() {
     let elements = 12_000;
     let element = |number: usize| Element {
-        #[allow(clippy::cast_precision_loss, reason = "below 2^53")]
         score: score(number as f64),
         member: b"".as_slice().into(),
     };
