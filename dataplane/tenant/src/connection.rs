@@ -16,7 +16,6 @@ mod run;
 mod tests;
 
 use std::cell::Cell;
-use std::future::Future;
 use std::io::ErrorKind;
 use std::pin::{Pin, pin};
 use std::rc::Rc;

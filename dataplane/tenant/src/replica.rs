@@ -290,6 +290,12 @@ impl Replica {
         self.topology.layout_for(self.config.stream, has_seal)
     }
 
+    /// Maximum size of a client's unread replies at this moment, in bytes.
+    pub(crate) fn output_bytes_max(&self, client: &Client) -> usize {
+        let all_bytes_max = limit(self.cluster().spec.clients_memory_bytes());
+        self.frontend.clients.output_bytes_max(client, all_bytes_max)
+    }
+
     /// Returns the layout of the cluster, with the known primaries.
     pub(crate) fn topology(&self) -> &Rc<Topology> {
         &self.topology

@@ -52,6 +52,13 @@ pub fn cluster() -> ClusterLayout {
     }
 }
 
+/// Like [`cluster`], with changed settings.
+pub fn cluster_with(change: impl FnOnce(&mut ClusterSpec)) -> ClusterLayout {
+    let mut cluster = cluster();
+    change(&mut cluster.spec);
+    cluster
+}
+
 /// Returns a cluster with two shards. The second one is on another node.
 pub fn two_shards() -> ClusterLayout {
     let shards = vec![shard("0001", 1, 0, 8_191), shard("0002", 2, 8_192, 16_383)];

@@ -1,6 +1,5 @@
 //! Permissions on every path by which a command runs, and connections of users that change. The comparison with Valkey and changes by
 //! the control plane are in the tests of the program `tenure`.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

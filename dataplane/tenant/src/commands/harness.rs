@@ -1,6 +1,5 @@
 //! Test harness for session commands. Runs them like a connection to a shard of a cluster with two shards. Replies are
 //! shown as text, as in the engine's harness.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -10,7 +9,7 @@ use sha2::{Digest, Sha256};
 use tenure_engine::testing::{TextReply, words};
 use tenure_engine::{OwnedArgs, Protocol};
 use tenure_log::ManualClock;
-use tenure_types::{Clock, ClusterSpec, NodeId, StreamId, TenantId, TenantSpec, User};
+use tenure_types::{Clock, NodeId, StreamId, User};
 use tokio::runtime::Builder;
 
 use crate::client::Client;
@@ -46,20 +45,13 @@ pub(crate) fn layout() -> ClusterLayout {
     };
     ClusterLayout {
         name: "demo".to_owned(),
-        tenant: TenantId::new(1),
-        tenant_name: "demo".to_owned(),
-        tenant_spec: TenantSpec::default(),
         seed: 7,
         users: users(None),
-        spec: ClusterSpec::default(),
-        tls: None,
         shards: vec![
             shard("0001", 1, &[(0, 100), (101, 8191)], 1),
             shard("0002", 2, &[(16383, 16383), (8192, 16000), (16001, 16382)], 3),
         ],
-        plugins: Vec::new(),
-        resharding: None,
-        retired: Vec::new(),
+        ..crate::testing::cluster()
     }
 }
 

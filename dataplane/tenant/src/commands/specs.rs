@@ -1,5 +1,4 @@
 //! Checks of the specs of all commands.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
 

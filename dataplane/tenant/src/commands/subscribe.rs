@@ -7,7 +7,6 @@ use tenure_engine::command::{Flags, Spec, specs};
 use tenure_engine::glob::Pattern;
 
 use crate::client::Push;
-use crate::layout::limit;
 use crate::pubsub::{SUBSCRIPTION_BYTES, Subscriber, Topic};
 use crate::session::{Next, SessionCall, SessionCommand, SessionError, SessionRun, Wait};
 
@@ -55,14 +54,7 @@ const fn command(spec: Spec, summary: &'static str, run: SessionRun) -> SessionC
 fn subscribe(call: &mut SessionCall<'_, '_>, word: &str, topic: Topic) -> Result<Next, SessionError> {
     // With the confirmations. A short request could otherwise take 50 times its size.
     let bytes = 2 * (call.args.bytes() + call.args.len() * SUBSCRIPTION_BYTES);
-    let all_bytes_max = limit(call.replica.cluster().spec.clients_memory_bytes());
-    if bytes
-        > call
-            .replica
-            .frontend
-            .clients
-            .output_bytes_max(call.client, all_bytes_max)
-    {
+    if bytes > call.replica.output_bytes_max(call.client) {
         return Err(SessionError::TooManySubscriptions);
     }
     // Keys expire only while the cluster is awake, and the subscriber may be waiting for that.

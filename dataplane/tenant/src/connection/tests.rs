@@ -1,5 +1,4 @@
 //! Tests of connections over real sockets.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod blocked;
 mod departure;

@@ -1,5 +1,4 @@
 //! Renewals and their notifications.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use futures::{FutureExt, StreamExt};
 use tenure_log::{CallError, Create, Fence, Log, ManualClock, MemoryLog, MemoryOptions, NotHeld};

@@ -1,11 +1,10 @@
 //! Tests of listeners.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::sync::Arc;
 
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::ServerName;
-use tenure_types::{ClusterSpec, GroupId, StreamId};
+use tenure_types::{GroupId, StreamId};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -17,7 +16,7 @@ use crate::budget::Pools;
 use crate::client::{End, LOGIN_BYTES_MAX, LOGIN_TIMEOUT};
 use crate::forwarded::{ACCEPTED, Forwarded, PeerKey};
 use crate::layout::{ClusterLayout, ServerCertificate, limit};
-use crate::testing::{Peer, Served, cluster, header, request, serve, serve_peer, serve_with, until};
+use crate::testing::{Peer, Served, cluster, cluster_with, header, request, serve, serve_peer, serve_with, until};
 use crate::tls::server_config;
 use crate::worker::sweep_replica;
 
@@ -232,15 +231,7 @@ async fn a_client_has_limits_of_time_and_bytes_until_it_logs_in() {
     logged_in.expect("+OK\r\n+OK\r\n").await;
     served.clock.advance(LOGIN_TIMEOUT);
     assert!(sweep_replica(&served.replica, LOGIN_TIMEOUT));
-    assert!(
-        served
-            .replica
-            .frontend
-            .clients
-            .list()
-            .iter()
-            .all(|client| client.must_end().is_none())
-    );
+    assert!(served.clients().iter().all(|client| client.must_end().is_none()));
     served.clock.advance(LOGIN_TIMEOUT / 100);
     sweep_replica(&served.replica, LOGIN_TIMEOUT);
     idle.expect_end().await;
@@ -249,11 +240,7 @@ async fn a_client_has_limits_of_time_and_bytes_until_it_logs_in() {
 
 #[tokio::test(flavor = "local")]
 async fn a_connection_that_exceeds_the_limit_is_refused_with_an_error() {
-    let spec = ClusterSpec {
-        connections_max: 2,
-        ..ClusterSpec::default()
-    };
-    let served = serve(ClusterLayout { spec, ..cluster() }).await;
+    let served = serve(cluster_with(|spec| spec.connections_max = 2)).await;
     let (mut first, mut second) = (served.connect().await, served.connect().await);
     first.ask("GET a", "$-1\r\n").await;
     second.ask("GET a", "$-1\r\n").await;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tenure_engine::command::{Call, Command, Flags, Spec, specs};
 use tenure_engine::{Args, CommandError, Effect, Image, ImageOptions, OwnedArgs, Protocol, Random, Reply};
 use tenure_plugin_abi::{Called, Fetched, Host, Piece};
-use tenure_types::{EvictionPolicy, User, WallTime};
+use tenure_types::{User, WallTime};
 
 use super::recorded_reply::RecordedReply;
 use super::{Natives, PluginError, Running};
@@ -81,12 +81,7 @@ pub(crate) struct CallOptions {
 
 impl CallHost {
     pub(super) fn new(plugin: &Rc<Running>, natives: &Rc<Natives>) -> Self {
-        let nothing = ImageOptions {
-            seed: 0,
-            memory_bytes_max: None,
-            policy: EvictionPolicy::NoEviction,
-            request_bytes_max: 0,
-        };
+        let nothing = ImageOptions::unlimited(0, 0);
         Self {
             image: Image::new(nothing),
             reply: RecordedReply::default(),

@@ -1,5 +1,4 @@
 //! Commands of plugins as clients use them, on a primary with a log.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +6,7 @@ use std::time::Duration;
 use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_engine::{Args, OwnedArgs, Protocol};
 use tenure_ownership::Standing;
-use tenure_types::{Clock, ClusterSpec};
+use tenure_types::Clock;
 
 use super::FoundPlugin;
 use crate::layout::ClusterLayout;
@@ -18,12 +17,7 @@ use crate::testing::{Served, attach, cluster, request, serve, serve_peer, two_sh
 /// Replicas apply the effects of a call, and don't need the plugin for that.
 #[tokio::test(flavor = "local")]
 async fn the_effects_of_a_call_are_replayed_without_the_plugin() {
-    let options = tenure_engine::ImageOptions {
-        seed: 1,
-        memory_bytes_max: None,
-        policy: tenure_types::EvictionPolicy::NoEviction,
-        request_bytes_max: 0,
-    };
+    let options = tenure_engine::ImageOptions::unlimited(1, 0);
     let (served, _) = served().await;
     served.hold();
     let mut turn = served.replica.begin_turn();
@@ -50,6 +44,12 @@ fn with(plugins: &[&Arc<FakePlugin>]) -> ClusterLayout {
         plugins: plugins.iter().map(|plugin| plugin.layout()).collect(),
         ..cluster()
     }
+}
+
+async fn serve_with_memory(bytes: u64, plugin: &Arc<FakePlugin>) -> Served {
+    let mut cluster = with(&[plugin]);
+    cluster.spec.memory_bytes = bytes;
+    serve(cluster).await
 }
 
 async fn served() -> (Served, Arc<FakePlugin>) {
@@ -523,15 +523,7 @@ async fn a_panic_during_a_call_breaks_the_shard() {
 
 #[tokio::test(flavor = "local")]
 async fn plugins_obey_the_memory_limit_like_native_commands() {
-    let spec = ClusterSpec {
-        memory_bytes: 3000,
-        ..ClusterSpec::default()
-    };
-    let served = serve(ClusterLayout {
-        spec,
-        ..with(&[&FakePlugin::new("t2", "1.0.0")])
-    })
-    .await;
+    let served = serve_with_memory(3000, &FakePlugin::new("t2", "1.0.0")).await;
     let mut peer = served.connect().await;
     let above_ceiling = format!("T2.PUT b {}", "x".repeat(7000));
     peer.ask(
@@ -599,15 +591,7 @@ async fn many_requests_at_once_are_each_answered() {
 
 /// Serves a shard of 64 KiB that refuses writes when it is full, unless this plugin evicts keys.
 async fn small(evictor: &Arc<FakePlugin>) -> Served {
-    let spec = ClusterSpec {
-        memory_bytes: 64 << 10,
-        ..ClusterSpec::default()
-    };
-    let layout = ClusterLayout {
-        spec,
-        ..with(&[evictor])
-    };
-    serve(layout).await
+    serve_with_memory(64 << 10, evictor).await
 }
 
 #[tokio::test(flavor = "local")]

@@ -14,7 +14,6 @@ use tracing::info;
 
 use super::{Refusal, Replica, Turn};
 use crate::client::{Client, End};
-use crate::layout::limit;
 
 /// Time after which a client that reads nothing is closed. The default of `repl-timeout` in Redis.
 pub(crate) const EXPORT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -95,8 +94,7 @@ impl Replica {
         let created_at = (self.clock().wall().as_unix_millis() / 1000).to_string();
         let facts = [("tenure-ver", env!("CARGO_PKG_VERSION")), ("ctime", &created_at)];
         // The rest is for replies to other clients.
-        let all_bytes_max = limit(self.cluster().spec.clients_memory_bytes());
-        let reserved_bytes = self.frontend.clients.output_bytes_max(client, all_bytes_max) / 3 * 2;
+        let reserved_bytes = self.output_bytes_max(client) / 3 * 2;
         turn.read(|image| {
             image.look_at_all();
             image.begin_export(content, &facts, reserved_bytes);

@@ -1,5 +1,4 @@
 //! Replicas for tests that serve at once.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::rc::Rc;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
 //! Replicas with an in-memory log: when replies leave, and the effect of log failures and new owners.
 //! The clock is advanced by hand. The time of tokio is paused, so pauses take no real time.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod caches;
 mod ceiling;
@@ -560,30 +559,30 @@ async fn turns_that_wait_for_the_log_share_one_record() {
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn appends_in_the_queue_of_a_busy_log_are_not_resent() {
     let world = World::serving().await;
-    let before = world.appends();
-    let go = world.fill_with_next_append();
+    let before = world.link.appends();
+    let go = world.link.fill_with_next_append();
     world.command("SET a v");
     world.until_sent().await;
     let (_, hold) = world.command("SET b v");
-    world.until(|| world.appends() - before == 2).await;
+    world.until(|| world.link.appends() - before == 2).await;
     // Longer than any pause. Tokio's paused clock jumps.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(world.appends() - before, 2);
+    assert_eq!(world.link.appends() - before, 2);
     go.send(()).unwrap();
     world.until_released(hold).await;
-    assert_eq!(world.appends() - before, 3, "only the refused append is resent");
+    assert_eq!(world.link.appends() - before, 3, "only the refused append is resent");
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn after_an_outage_all_records_are_resent_even_if_one_append_is_never_answered() {
     let world = World::serving().await;
-    let before = world.appends();
-    let _never = world.fill_with_next_append();
+    let before = world.link.appends();
+    let _never = world.link.fill_with_next_append();
     world.command("SET a v");
     world.until_sent().await;
     world.cut();
     world.command("SET b v");
-    world.until(|| world.appends() - before > 2).await;
+    world.until(|| world.link.appends() - before > 2).await;
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]

@@ -129,7 +129,6 @@ fn key(function: &Script) -> Vec<u8> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
     use tenure_engine::{Image, ImageOptions, MetadataChange};
     use tenure_scripts::Options;
@@ -149,12 +148,7 @@ mod tests {
 
     /// Returns an image with libraries. Each has a name, and a function for each letter.
     fn image(libraries: &[(&str, &str)]) -> Image {
-        let mut image = Image::new(ImageOptions {
-            seed: 1,
-            memory_bytes_max: None,
-            policy: tenure_types::EvictionPolicy::NoEviction,
-            request_bytes_max: 1 << 20,
-        });
+        let mut image = Image::new(ImageOptions::unlimited(1, 1 << 20));
         for (name, letters) in libraries {
             let code = format!(
                 "#!lua name={name}\nlocal large = ('x'):rep(2^20) for f in ('{letters}'):gmatch('.') do redis.register_function(f, type) end"

@@ -279,6 +279,12 @@ impl Dispatch<'_, '_> {
         }
     }
 
+    /// Maximum size of the client's unread replies at this moment, in bytes.
+    pub(super) fn output_bytes_max(&self) -> usize {
+        let clients = &self.replica.frontend.clients;
+        clients.output_bytes_max(self.client, self.all_bytes_max())
+    }
+
     /// Memory limit for all connections of the replica, in bytes.
     pub(super) fn all_bytes_max(&self) -> usize {
         limit(self.routes.cluster().spec.clients_memory_bytes())
@@ -502,11 +508,7 @@ impl Dispatch<'_, '_> {
     fn run(&mut self, command: &Registered, args: Args<'_>) -> Result<Next, Rejection> {
         self.turn.image().select(self.session.database);
         let protocol = self.protocol_of_reply(command, args);
-        let mut output_bytes_max = self
-            .replica
-            .frontend
-            .clients
-            .output_bytes_max(self.client, self.all_bytes_max());
+        let mut output_bytes_max = self.output_bytes_max();
         if !self.session.runs_queue {
             // Unread messages may have taken all space.
             output_bytes_max = output_bytes_max.max(self.output.len() + SHORT_REPLY_BYTES);
@@ -570,11 +572,7 @@ impl Dispatch<'_, '_> {
 
     /// Whether a command of a transaction may find no space for its reply, after others have written.
     fn may_outgrow_output(&mut self, transaction: &Transaction) -> bool {
-        let bytes_max = self
-            .replica
-            .frontend
-            .clients
-            .output_bytes_max(self.client, self.all_bytes_max());
+        let bytes_max = self.output_bytes_max();
         let free_bytes = bytes_max.saturating_sub(self.output.len() + SHORT_REPLY_BYTES);
         transaction.may_write() && transaction.estimated_reply_bytes(self.turn.image().keyspace()) > free_bytes
     }

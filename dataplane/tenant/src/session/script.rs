@@ -395,11 +395,7 @@ impl Dispatch<'_, '_> {
     }
 
     fn write_answer(&mut self, answer: &Answer) -> Result<(), Rejection> {
-        let output_bytes_max = self
-            .replica
-            .frontend
-            .clients
-            .output_bytes_max(self.client, self.all_bytes_max());
+        let output_bytes_max = self.output_bytes_max();
         let mut reply = Writer::new(self.output, self.session.protocol, output_bytes_max);
         answer
             .write(&mut reply)

@@ -1,5 +1,4 @@
 //! Orders to a tenant with real workers. Its node answers no notice.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
 use crate::layout::ClusterLayout;

@@ -287,17 +287,8 @@ impl Served {
     /// Like [`Served::connect_in_memory`], with this buffer size in each direction.
     pub(crate) fn connect_in_memory_of(&self, socket_bytes: usize) -> (DuplexStream, Connection<DuplexStream>) {
         let now = self.replica.clock().boot();
-        let client = Client::new(
-            self.replica
-                .frontend
-                .clients
-                .list()
-                .last()
-                .map_or(77, |newest| 77.max(newest.id + 1)),
-            self.address,
-            self.address,
-            now,
-        );
+        let id = self.clients().last().map_or(77, |newest| 77.max(newest.id + 1));
+        let client = Client::new(id, self.address, self.address, now);
         let (theirs, ours) = duplex(socket_bytes);
         let (table, buffers) = (Rc::new(crate::commands::testing::table()), Rc::clone(&self.buffers));
         let connection = Connection::new(ours, Seat::default(), client, Rc::clone(&self.replica), table, buffers);
@@ -321,9 +312,20 @@ impl Served {
         in_time(self.task).await.unwrap();
     }
 
+    /// Returns all connections, the oldest first.
+    pub(crate) fn clients(&self) -> Vec<Rc<Client>> {
+        self.replica.frontend.clients.list()
+    }
+
+    /// Returns the number of connections with a held reply.
+    pub(crate) fn held_clients(&self) -> usize {
+        let is_held = |client: &&Rc<Client>| client.held_since.get().is_some();
+        self.clients().iter().filter(is_held).count()
+    }
+
     /// Returns the newest connection.
     pub(crate) fn newest_client(&self) -> Rc<Client> {
-        self.replica.frontend.clients.list().pop().unwrap()
+        self.clients().pop().unwrap()
     }
 }
 

@@ -6,7 +6,6 @@ use tenure_ownership::Standing;
 
 use crate::client::{PREFIX_BYTES, Tracker, TrackingMode};
 use crate::commands::argument::{integer, is, one_of, to_text};
-use crate::layout::limit;
 use crate::session::{Next, SessionCall, SessionCommand, SessionError, TrackingError};
 use crate::tracking::PREFIXES_MAX;
 
@@ -59,14 +58,7 @@ fn check_room(call: &SessionCall<'_, '_>, prefixes: usize) -> Result<(), Trackin
         .as_deref()
         .map_or(0, Tracker::memory_bytes);
     let bytes = present_bytes + call.args.bytes() + prefixes * PREFIX_BYTES;
-    let all_bytes_max = limit(call.replica.cluster().spec.clients_memory_bytes());
-    if bytes
-        > call
-            .replica
-            .frontend
-            .clients
-            .output_bytes_max(call.client, all_bytes_max)
-    {
+    if bytes > call.replica.output_bytes_max(call.client) {
         return Err(TrackingError::NoMemoryForPrefixes);
     }
     Ok(())

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use tenure_engine::Lookups;
-use tenure_types::{ClusterSpec, Epoch, NodeId};
+use tenure_types::{Epoch, NodeId};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use crate::layout::ClusterLayout;
 use crate::statistics::CommandStatistics;
-use crate::testing::{Peer, Served, cluster, request, serve, serve_peer, until};
+use crate::testing::{Peer, Served, cluster, cluster_with, request, serve, serve_peer, until};
 
 /// Connects a client and blocks it with this request.
 async fn blocked(served: &Served, line: &str) -> Peer<TcpStream> {
@@ -139,7 +138,7 @@ async fn a_wait_ends_by_its_timeout_or_by_another_client() {
     let mut other = served.connect().await;
     peer.request("BLPOP k 0").await;
     until(|| served.replica.frontend.blocked.len() == 1).await;
-    let id = served.replica.frontend.clients.list()[0].id;
+    let id = served.clients()[0].id;
     other.ask(&format!("CLIENT UNBLOCK {id}"), ":1\r\n").await;
     peer.expect("*-1\r\n").await;
     other.ask(&format!("CLIENT UNBLOCK {id}"), ":0\r\n").await;
@@ -199,7 +198,7 @@ async fn blocked_clients_get_an_error_when_the_shard_changes_its_owner() {
 async fn a_client_that_is_being_closed_takes_no_element() {
     let served = serve(cluster()).await;
     let _killed = blocked(&served, "BLPOP k 0").await;
-    let id = served.replica.frontend.clients.list()[0].id;
+    let id = served.clients()[0].id;
     let mut other = served.connect().await;
     let kill = request(&format!("CLIENT KILL ID {id}"));
     other
@@ -221,7 +220,7 @@ async fn a_client_that_disconnects_behind_a_long_pipeline_takes_no_element() {
 async fn a_wait_that_has_ended_takes_no_element() {
     let served = serve(cluster()).await;
     let mut peer = blocked(&served, "BLMOVE k {k}other LEFT LEFT 0").await;
-    let id = served.replica.frontend.clients.list()[0].id;
+    let id = served.clients()[0].id;
     let mut other = served.connect().await;
     let unblock = request(&format!("CLIENT UNBLOCK {id}"));
     other
@@ -247,12 +246,7 @@ async fn replies_before_a_blocked_request_are_sent_to_a_client_that_sends_no_mor
 
 #[tokio::test(flavor = "local")]
 async fn blocked_clients_are_served_only_while_there_is_memory_for_their_replies() {
-    let spec = ClusterSpec {
-        clients_memory_bytes_max: Some(8 << 20),
-        ..ClusterSpec::default()
-    };
-    let served = serve(ClusterLayout { spec, ..cluster() }).await;
-    let mut writer = served.connect().await;
+    let (served, mut writer) = serve_peer(cluster_with(|spec| spec.clients_memory_bytes_max = Some(8 << 20))).await;
     let value = |count: usize| format!("{count:02}{}", "v".repeat(1 << 20));
     let mut peers = Vec::new();
     for count in 1..=20 {
@@ -289,8 +283,7 @@ async fn a_client_that_waits_for_a_large_write_is_served_after_it() {
 
 #[tokio::test(flavor = "local")]
 async fn null_waits_for_the_write_that_emptied_the_key() {
-    let served = serve(cluster()).await;
-    let mut writer = served.connect().await;
+    let (served, mut writer) = serve_peer(cluster()).await;
     writer.ask("RPUSH k v", ":1\r\n").await;
     served.hold();
     writer.request("LPOP k").await;

@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 use super::handover::{on_two_nodes, order_handover, until_read};
 use crate::client::{End, LOGIN_TIMEOUT};
 use crate::forwarded::{ACCEPTED, ALIVE, Forwarded, HEARTBEAT_INTERVAL, MOVING, STOPPING};
-use crate::testing::{Peer, Served, header, serve, until};
+use crate::testing::{Peer, Served, header, serve, serve_peer, until};
 use crate::worker::sweep_replica;
 
 const ON: &str = "CLIENT MAINT_NOTIFICATIONS ON";
@@ -195,10 +195,10 @@ async fn an_idle_connection_is_closed_after_moving_and_before_the_handover() {
     order_handover(&served);
     expect_moving(&mut idle, TO_URL).await;
     // Requests of the other client delay the handover.
-    while served.replica.frontend.clients.list()[0].must_end().is_none() {
+    while served.clients()[0].must_end().is_none() {
         busy.ask("PING", "+PONG\r\n").await;
     }
-    assert_eq!(served.replica.frontend.clients.list()[0].must_end(), Some(End::Leaving));
+    assert_eq!(served.clients()[0].must_end(), Some(End::Leaving));
     idle.expect_end().await;
 }
 
@@ -220,8 +220,7 @@ async fn a_wait_ends_with_null_only_if_it_has_a_timeout_and_its_client_got_movin
 
 #[tokio::test(flavor = "local")]
 async fn a_client_at_the_own_port_stays_and_is_told_when_the_handover_begins_and_ends() {
-    let served = serve(on_two_nodes()).await;
-    let mut direct = served.connect().await;
+    let (served, mut direct) = serve_peer(on_two_nodes()).await;
     introduce(&mut direct, &[ON]).await;
     order_handover(&served);
     expect_notification(&mut direct, 3, "FAILING_OVER").await;

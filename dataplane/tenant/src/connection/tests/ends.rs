@@ -101,8 +101,7 @@ async fn a_client_that_killed_itself_is_closed_when_its_replies_are_overdue() {
 
 #[tokio::test(flavor = "local")]
 async fn a_client_killed_by_another_is_closed_at_once() {
-    let served = serve(cluster()).await;
-    let mut victim = served.connect().await;
+    let (served, mut victim) = serve_peer(cluster()).await;
     victim.ask("GET a", "$-1\r\n").await;
     let id = served.newest_client().id;
     let mut killer = served.connect().await;
@@ -133,8 +132,7 @@ async fn a_stopping_node_sends_pending_replies_and_accepts_no_requests() {
 
 #[tokio::test(flavor = "local")]
 async fn connections_that_delay_a_stop_can_be_closed() {
-    let served = serve(cluster()).await;
-    let mut writer = served.connect().await;
+    let (served, mut writer) = serve_peer(cluster()).await;
     served.hold();
     writer.request("SET a b").await;
     until(|| served.replica.pending_wake_ups() == 1).await;

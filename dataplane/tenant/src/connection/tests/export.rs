@@ -122,8 +122,7 @@ async fn a_client_can_ask_for_the_libraries_alone() {
 
 #[tokio::test(flavor = "local")]
 async fn sync_is_refused_where_the_client_would_not_get_what_it_expects() {
-    let served = serve(two_shards()).await;
-    let mut peer = served.connect().await;
+    let (served, mut peer) = serve_peer(two_shards()).await;
     peer.send(
         [
             request("REPLCONF listening-port 1"),

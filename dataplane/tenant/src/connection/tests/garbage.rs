@@ -8,14 +8,12 @@ use std::rc::Rc;
 
 use tenure_engine::Random;
 use tenure_engine::command::{Arity, Spec};
-use tenure_types::ClusterSpec;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
 use super::super::Connection;
 use crate::client::Client;
-use crate::layout::ClusterLayout;
 use crate::session::Table;
-use crate::testing::{Served, cluster, encode, serve};
+use crate::testing::{Served, cluster_with, encode, serve};
 
 const STREAMS: u64 = 500;
 const REQUESTS_PER_STREAM: usize = 60;
@@ -47,13 +45,12 @@ async fn random_input_never_stops_the_server() {
         }
         Err(_) => 1..=STREAMS,
     };
-    let spec = ClusterSpec {
-        memory_bytes: 8 << 20,
-        request_bytes_max: 1 << 20,
-        clients_memory_bytes_max: Some(4 << 20),
-        ..ClusterSpec::default()
-    };
-    let served = serve(ClusterLayout { spec, ..cluster() }).await;
+    let cluster = cluster_with(|spec| {
+        spec.memory_bytes = 8 << 20;
+        spec.request_bytes_max = 1 << 20;
+        spec.clients_memory_bytes_max = Some(4 << 20);
+    });
+    let served = serve(cluster).await;
     let table = Rc::new(crate::commands::table());
     let (mut streams, mut replies_bytes) = (0, 0);
     for seed in seeds {

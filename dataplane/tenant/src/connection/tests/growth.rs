@@ -6,13 +6,11 @@ use tokio::net::TcpStream;
 
 use super::handover::until_read;
 use crate::layout::ClusterLayout;
-use crate::testing::{Peer, Served, cluster, eval, serve_peer};
+use crate::testing::{Peer, Served, cluster_with, eval, serve_peer};
 use crate::worker::sweep_replica;
 
 fn growing(mib: u64) -> ClusterLayout {
-    let mut cluster = cluster();
-    (cluster.spec.memory_bytes, cluster.spec.memory_bytes_max) = (mib << 20, Some(64 << 20));
-    cluster
+    cluster_with(|spec| (spec.memory_bytes, spec.memory_bytes_max) = (mib << 20, Some(64 << 20)))
 }
 
 /// Writes until the shard uses this many eighths of a MiB.

@@ -198,8 +198,7 @@ async fn forwarded_clients_are_disconnected_when_the_shard_gets_another_owner() 
 
 #[tokio::test(flavor = "local")]
 async fn requests_of_forwarded_clients_to_a_replica_close_the_connection_without_a_reply() {
-    let served = serve(on_two_nodes()).await;
-    let mut direct = served.connect().await;
+    let (served, mut direct) = serve_peer(on_two_nodes()).await;
     direct.ask("PING", "+PONG\r\n").await;
     served.fence_for(OTHER, Epoch::new(1)).await;
     served.renew().await;

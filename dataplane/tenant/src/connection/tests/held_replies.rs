@@ -13,16 +13,7 @@ use crate::worker::sweep_replica;
 
 /// Waits until a client has a held reply.
 async fn until_held(served: &Served) {
-    until(|| {
-        served
-            .replica
-            .frontend
-            .clients
-            .list()
-            .iter()
-            .any(|client| client.held_since.get().is_some())
-    })
-    .await;
+    until(|| served.held_clients() > 0).await;
 }
 
 #[tokio::test(flavor = "local")]
@@ -182,7 +173,7 @@ fn tick(served: &Served) -> Ticket {
 /// Waits until this number of clients waits for the log.
 async fn until_waiting(served: &Served, clients: usize) {
     let waits = |client: &&Rc<Client>| client.held_since.get().is_some();
-    until(|| served.replica.frontend.clients.list().iter().filter(waits).count() == clients).await;
+    until(|| served.clients().iter().filter(waits).count() == clients).await;
 }
 
 #[tokio::test(flavor = "local")]
@@ -317,7 +308,7 @@ async fn behind_a_large_write_other_writes_run_until_the_turn_is_full() {
         third
     });
     until_waiting(&served, 3).await;
-    let clients = served.replica.frontend.clients.list();
+    let clients = served.clients();
     let read = clients.iter().map(|client| client.info.borrow().input_bytes).max();
     assert!(read < Some(2 << 20), "the rest isn't read yet: {read:?}");
     small.ask("EXISTS c", ":0\r\n").await;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use tenure_types::ClusterSpec;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -10,19 +9,12 @@ use super::super::Connection;
 use crate::client::{Client, OUTPUT_BYTES_AHEAD};
 use crate::layout::ClusterLayout;
 use crate::statistics::CommandStatistics;
-use crate::testing::{Peer, cluster, request, serve, serve_peer, until};
+use crate::testing::{Peer, cluster, cluster_with, request, serve, serve_peer, until};
 use crate::worker::sweep_replica;
-
-fn limited(spec: ClusterSpec) -> ClusterLayout {
-    ClusterLayout { spec, ..cluster() }
-}
 
 /// Returns a cluster whose connections may use 4 MiB of memory together, and 3 MiB of it for replies.
 fn with_three_mebibytes_for_replies() -> ClusterLayout {
-    limited(ClusterSpec {
-        clients_memory_bytes_max: Some(4 << 20),
-        ..ClusterSpec::default()
-    })
+    cluster_with(|spec| spec.clients_memory_bytes_max = Some(4 << 20))
 }
 
 const TOO_LONG: &str = "ERR the reply is larger than the 3145728 bytes that can be buffered for this connection now; nothing was changed: request less at once";
@@ -201,8 +193,7 @@ async fn input_is_not_read_while_the_client_reads_its_replies_slowly() {
 
 #[tokio::test(flavor = "local")]
 async fn unread_replies_do_not_leave_a_transaction_half_done() {
-    let served = serve(with_three_mebibytes_for_replies()).await;
-    let mut other = served.connect().await;
+    let (served, mut other) = serve_peer(with_three_mebibytes_for_replies()).await;
     other.ask("SETRANGE value 899999 x", ":900000\r\n").await;
     let (theirs, connection) = served.connect_in_memory();
     tokio::task::spawn_local(connection);
@@ -265,12 +256,7 @@ async fn a_poll_starts_no_request_after_its_time_limit() {
 
 #[tokio::test(flavor = "local")]
 async fn the_largest_connection_is_closed_when_all_exceed_their_memory() {
-    let served = serve(limited(ClusterSpec {
-        clients_memory_bytes_max: Some(4 << 20),
-        ..ClusterSpec::default()
-    }))
-    .await;
-    let mut small = served.connect().await;
+    let (served, mut small) = serve_peer(cluster_with(|spec| spec.clients_memory_bytes_max = Some(4 << 20))).await;
     small.ask("MULTI", "+OK\r\n").await;
     small.ask("SET a b", "+QUEUED\r\n").await;
     // Each way to make a connection use memory. None exceeds a limit of its own.
@@ -327,11 +313,7 @@ async fn many_connections_together_do_not_pass_the_ceiling_of_their_memory() {
 
 #[tokio::test(flavor = "local")]
 async fn only_the_received_bytes_of_a_large_request_are_counted() {
-    let served = serve(limited(ClusterSpec {
-        clients_memory_bytes_max: Some(4 << 20),
-        ..ClusterSpec::default()
-    }))
-    .await;
+    let served = serve(cluster_with(|spec| spec.clients_memory_bytes_max = Some(4 << 20))).await;
     let mut peers = Vec::new();
     for _ in 0..10 {
         let mut peer = served.connect().await;
@@ -339,7 +321,7 @@ async fn only_the_received_bytes_of_a_large_request_are_counted() {
         peers.push(peer);
     }
     let begun = || {
-        let clients = served.replica.frontend.clients.list();
+        let clients = served.clients();
         clients
             .iter()
             .filter(|client| client.info.borrow().input_bytes > 0)
@@ -418,18 +400,7 @@ async fn writes_wait_while_the_shards_of_their_tenant_together_are_too_far_ahead
     until(|| served.replica.is_tenant_backlogged()).await;
     let mut waiting = served.connect().await;
     waiting.request("SET b 1").await;
-    until(|| {
-        served
-            .replica
-            .frontend
-            .clients
-            .list()
-            .iter()
-            .filter(|client| client.held_since.get().is_some())
-            .count()
-            == 2
-    })
-    .await;
+    until(|| served.held_clients() == 2).await;
     served.connect().await.ask("GET b", "$-1\r\n").await;
     served.release();
     writer.expect("+OK\r\n").await;
@@ -440,12 +411,11 @@ async fn writes_wait_while_the_shards_of_their_tenant_together_are_too_far_ahead
 
 #[tokio::test(flavor = "local")]
 async fn a_shard_that_evicts_returns_to_its_limit_without_another_write() {
-    let (served, mut peer) = serve_peer(limited(ClusterSpec {
-        memory_bytes: 1 << 20,
-        eviction_policy: tenure_types::EvictionPolicy::AllKeysLru,
-        ..ClusterSpec::default()
-    }))
-    .await;
+    let cluster = cluster_with(|spec| {
+        spec.memory_bytes = 1 << 20;
+        spec.eviction_policy = tenure_types::EvictionPolicy::AllKeysLru;
+    });
+    let (served, mut peer) = serve_peer(cluster).await;
     for key in ["a", "b"] {
         peer.ask(&format!("SET {key} {}", "x".repeat(700 << 10)), "+OK\r\n")
             .await;
@@ -456,12 +426,7 @@ async fn a_shard_that_evicts_returns_to_its_limit_without_another_write() {
 
 #[tokio::test(flavor = "local")]
 async fn another_limit_of_requests_applies_to_open_connections() {
-    let with_limit = |request_bytes_max| {
-        limited(ClusterSpec {
-            request_bytes_max,
-            ..ClusterSpec::default()
-        })
-    };
+    let with_limit = |bytes| cluster_with(|spec| spec.request_bytes_max = bytes);
     let (served, mut peer) = serve_peer(with_limit(100)).await;
     let large = format!("SET a {}", "v".repeat(200));
     peer.ask("PING", "+PONG\r\n").await;

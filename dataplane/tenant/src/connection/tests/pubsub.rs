@@ -2,24 +2,22 @@
 
 use std::time::Duration;
 
-use tenure_types::{ClusterSpec, Epoch, EvictionPolicy, NodeId};
+use tenure_types::{Epoch, EvictionPolicy, NodeId};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 use crate::client::{End, UNREAD_BYTES_MAX};
 use crate::layout::ClusterLayout;
-use crate::testing::{Peer, Served, cluster, eval, request, serve, serve_peer, serve_stuck, two_shards, until};
+use crate::testing::{Peer, Served, cluster, cluster_with, eval, request, serve_peer, serve_stuck, two_shards, until};
 
 /// Memory for all connections of [`with_little_memory`], in bytes.
 const LIMIT_BYTES: usize = 4 << 20;
 
 fn with_little_memory() -> ClusterLayout {
-    let spec = ClusterSpec {
-        request_bytes_max: 1 << 20,
-        clients_memory_bytes_max: Some(LIMIT_BYTES as u64),
-        ..ClusterSpec::default()
-    };
-    ClusterLayout { spec, ..cluster() }
+    cluster_with(|spec| {
+        spec.request_bytes_max = 1 << 20;
+        spec.clients_memory_bytes_max = Some(LIMIT_BYTES as u64);
+    })
 }
 
 /// Connects a subscriber of a channel.
@@ -327,8 +325,7 @@ async fn subscriptions_count_as_memory_and_end_with_their_connection() {
 
 #[tokio::test(flavor = "local")]
 async fn shard_channels_are_served_by_the_shard_of_their_slot() {
-    let served = serve(two_shards()).await;
-    let mut peer = served.connect().await;
+    let (_served, mut peer) = serve_peer(two_shards()).await;
     peer.ask("PUBLISH foo x", ":0\r\n").await;
     for line in ["SPUBLISH foo x", "SSUBSCRIBE foo"] {
         peer.ask(line, "-MOVED 12182 127.0.0.1:7001\r\n").await;

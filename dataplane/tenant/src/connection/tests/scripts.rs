@@ -9,7 +9,9 @@ use tokio::net::TcpStream;
 
 use super::handover::{on_two_nodes, order_handover, until_read};
 use crate::layout::ClusterLayout;
-use crate::testing::{Peer, Served, cluster, eval, request, serve, serve_on_credit, serve_peer, two_shards, until};
+use crate::testing::{
+    Peer, Served, cluster, cluster_with, eval, request, serve, serve_on_credit, serve_peer, two_shards, until,
+};
 
 /// Statement that takes until the test advances the clock.
 const SLOW: &str = "local from = redis.call('time')[1] while redis.call('time')[1] == from do end";
@@ -25,9 +27,7 @@ fn load(name: &str) -> Vec<u8> {
 
 /// Returns a cluster with 1 MiB of memory.
 fn small(policy: EvictionPolicy) -> ClusterLayout {
-    let mut cluster = cluster();
-    (cluster.spec.memory_bytes, cluster.spec.eviction_policy) = (1 << 20, policy);
-    cluster
+    cluster_with(|spec| (spec.memory_bytes, spec.eviction_policy) = (1 << 20, policy))
 }
 
 async fn until_paused(served: &Served) {
@@ -162,9 +162,7 @@ async fn requests_are_refused_when_a_script_runs_for_long() {
 }
 
 fn with_connection_memory(bytes: u64) -> ClusterLayout {
-    let mut cluster = cluster();
-    cluster.spec.clients_memory_bytes_max = Some(bytes);
-    cluster
+    cluster_with(|spec| spec.clients_memory_bytes_max = Some(bytes))
 }
 
 /// A hundredth of the sizes that a shard of 1 GiB allows, with a hundredth of its limits.
@@ -182,8 +180,7 @@ async fn a_script_can_remove_most_of_the_data() {
 
 #[tokio::test(flavor = "local")]
 async fn a_transaction_with_a_script_that_exceeds_a_limit_changes_nothing() {
-    let served = serve(with_connection_memory(16 << 20)).await;
-    let mut peer = served.connect().await;
+    let (_served, mut peer) = serve_peer(with_connection_memory(16 << 20)).await;
     peer.ask("SET a old", "+OK\r\n").await;
     let greedy = "redis.call('set', 'b', 1) local all = {} while true do all[#all + 1] = ('x'):rep(2^20) .. #all end";
     peer.send([request("MULTI"), request("SET a new"), eval(greedy), request("EXEC")].concat())

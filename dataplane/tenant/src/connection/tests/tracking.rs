@@ -253,7 +253,7 @@ async fn swapping_databases_invalidates_everything() {
 async fn tracking_ends_with_reset_and_with_the_connection() {
     let served = serve(cluster()).await;
     let (mut reset, closed) = (tracker(&served, "").await, tracker(&served, "BCAST PREFIX a").await);
-    let itself = served.replica.frontend.clients.list()[0].id;
+    let itself = served.clients()[0].id;
     reset.ask(&format!("CLIENT TRACKING ON REDIRECT {itself}"), OK).await;
     reset.ask("MGET k other", "*2\r\n_\r\n_\r\n").await;
     reset.ask("SET k v", &format!("{OK}{}", invalidation("k"))).await;

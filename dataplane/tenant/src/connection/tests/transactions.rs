@@ -1,11 +1,11 @@
 //! MULTI, EXEC, DISCARD, WATCH and UNWATCH. Expected replies are those of redis 7.0.15.
 
 use tenure_engine::slices::SLICE_BYTES_MAX;
-use tenure_types::{ClusterSpec, EvictionPolicy};
+use tenure_types::EvictionPolicy;
 
 use crate::layout::ClusterLayout;
 use crate::testing::plugins::FakePlugin;
-use crate::testing::{LEASE, cluster, encode, request, serve, serve_on_credit, serve_peer, until};
+use crate::testing::{LEASE, cluster, cluster_with, encode, request, serve, serve_on_credit, serve_peer, until};
 
 const ABORTED: &str = "-EXECABORT Transaction discarded because of previous errors.\r\n";
 
@@ -135,11 +135,7 @@ async fn a_queued_select_applies_to_the_commands_after_it() {
 
 #[tokio::test(flavor = "local")]
 async fn a_transaction_that_is_undone_selects_nothing() {
-    let spec = ClusterSpec {
-        clients_memory_bytes_max: Some(8 << 20),
-        ..ClusterSpec::default()
-    };
-    let (served, mut peer) = serve_peer(ClusterLayout { spec, ..cluster() }).await;
+    let (served, mut peer) = serve_peer(cluster_with(|spec| spec.clients_memory_bytes_max = Some(8 << 20))).await;
     peer.ask("SELECT 3", "+OK\r\n").await;
     let value = "v".repeat(5 << 20);
     peer.ask(&format!("SET a {value}"), "+OK\r\n").await;
@@ -250,11 +246,7 @@ async fn after_the_lease_no_transaction_reveals_data() {
 
 #[tokio::test(flavor = "local")]
 async fn a_transaction_without_enough_memory_runs_completely_or_not_at_all() {
-    let spec = ClusterSpec {
-        memory_bytes: 64 << 10,
-        ..ClusterSpec::default()
-    };
-    let (_served, mut peer) = serve_peer(ClusterLayout { spec, ..cluster() }).await;
+    let (_served, mut peer) = serve_peer(cluster_with(|spec| spec.memory_bytes = 64 << 10)).await;
     let queue = [format!("SET {{a}}1 {}", "v".repeat(70 << 10)), "SET {a}2 v".to_owned()];
     for reply in [
         "*2\r\n+OK\r\n+OK\r\n",
@@ -270,12 +262,11 @@ async fn a_transaction_without_enough_memory_runs_completely_or_not_at_all() {
 
 #[tokio::test(flavor = "local")]
 async fn a_transaction_does_not_run_if_it_evicts_a_watched_key() {
-    let spec = ClusterSpec {
-        memory_bytes: 64 << 10,
-        eviction_policy: EvictionPolicy::AllKeysLru,
-        ..ClusterSpec::default()
-    };
-    let (_served, mut peer) = serve_peer(ClusterLayout { spec, ..cluster() }).await;
+    let cluster = cluster_with(|spec| {
+        spec.memory_bytes = 64 << 10;
+        spec.eviction_policy = EvictionPolicy::AllKeysLru;
+    });
+    let (_served, mut peer) = serve_peer(cluster).await;
     // One turn, so that the owner's maintenance can't evict the key first.
     let requests = ["SETRANGE {a}1 70000 v", "WATCH {a}1", "MULTI", "SET {a}2 v", "EXEC"];
     peer.send(requests.map(request).concat()).await;
@@ -311,11 +302,7 @@ fn crc64(bytes: &[u8]) -> u64 {
 
 /// Returns a cluster whose transactions may have 6 MiB, and write 8 MiB more than they have.
 fn with_small_transactions() -> ClusterLayout {
-    let spec = ClusterSpec {
-        clients_memory_bytes_max: Some(8 << 20),
-        ..ClusterSpec::default()
-    };
-    ClusterLayout { spec, ..cluster() }
+    cluster_with(|spec| spec.clients_memory_bytes_max = Some(8 << 20))
 }
 
 const WRITES_TOO_MUCH: &str =
@@ -407,11 +394,7 @@ async fn the_write_of_a_plugin_is_taken_back_with_its_transaction() {
 
 #[tokio::test(flavor = "local")]
 async fn a_transaction_that_reaches_the_ceiling_of_the_memory_changes_nothing() {
-    let spec = ClusterSpec {
-        memory_bytes: 64 << 10,
-        ..ClusterSpec::default()
-    };
-    let (_served, mut peer) = serve_peer(ClusterLayout { spec, ..cluster() }).await;
+    let (_served, mut peer) = serve_peer(cluster_with(|spec| spec.memory_bytes = 64 << 10)).await;
     let large = "v".repeat(70 << 10);
     let refused =
         "-EXECABORT Transaction discarded because of: OOM command not allowed when used memory > 'maxmemory'.\r\n";

@@ -15,7 +15,7 @@ use tenure_types::{ClusterSpec, EvictionPolicy};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::replay::{assert_same_data, connect, generator, pass};
-use super::world::{Setup, World, run};
+use super::world::{World, run};
 use crate::testing::request;
 
 /// Default number of sequences.
@@ -120,11 +120,7 @@ fn every_change_invalidates_the_caches_on_the_primary_and_on_its_replica() {
                 eviction_policy: EvictionPolicy::AllKeysRandom,
                 ..ClusterSpec::default()
             };
-            let primary = World::serving_with(Setup {
-                spec,
-                ..Setup::default()
-            })
-            .await;
+            let primary = World::serving_with_spec(spec).await;
             let (replica, mut writer) = (primary.follower().await, connect(&primary, 1));
             let modes = ["CLIENT TRACKING ON", "CLIENT TRACKING ON BCAST"];
             let mut caches = [

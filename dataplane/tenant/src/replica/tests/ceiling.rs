@@ -13,7 +13,7 @@ use tenure_types::{ClusterSpec, EvictionPolicy};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::replay::{Sent, assert_same_data, connect, generator, pass};
-use super::world::{Setup, World, run};
+use super::world::{World, run};
 use crate::testing::encode;
 
 /// Default number of sequences.
@@ -48,11 +48,7 @@ fn a_lower_limit_fails_no_write_while_keys_are_evicted_and_makes_a_snapshot_due(
             eviction_policy: EvictionPolicy::AllKeysLru,
             ..ClusterSpec::default()
         };
-        let world = World::serving_with(Setup {
-            spec,
-            ..Setup::default()
-        })
-        .await;
+        let world = World::serving_with_spec(spec).await;
         let replica = &world.replica;
         // Long names, so that one command can evict only a small part.
         let set = |number: usize| format!("SET {number:01000} value");
@@ -86,11 +82,7 @@ async fn fill(actions: Vec<String>, sent: &mut Sent) -> u64 {
         eviction_policy: policies[random.below(2)],
         ..ClusterSpec::default()
     };
-    let primary = World::serving_with(Setup {
-        spec,
-        ..Setup::default()
-    })
-    .await;
+    let primary = World::serving_with_spec(spec).await;
     let (replica, mut client, mut refused) = (primary.follower().await, connect(&primary, 1), 0);
     // The digest, and the number of keys and fields that were deleted without a command.
     let data = || {

@@ -142,7 +142,7 @@ async fn an_owner_whose_fence_was_not_answered_learns_of_its_epoch() {
     let new = old.follower().await;
     old.cut();
     old.clock.advance(LEASE * 2);
-    new.lose_answer_of_next_fence();
+    new.link.lose_answer_of_next_fence();
     new.poll_and_wait().await;
     assert_eq!(
         new.replica.standing(),
@@ -223,7 +223,7 @@ async fn a_reader_whose_log_node_lags_behind_the_leader_switches_to_another_one(
     let old = World::serving().await;
     let new = old.follower().await;
     // The log node that it reads from is cut off from the others.
-    new.stall_readers();
+    new.link.stall_readers();
     old.write("SET k v").await;
     old.cut();
     old.clock.advance(LEASE * 2);
@@ -245,9 +245,9 @@ async fn a_replica_does_not_poll_more_often_while_the_log_is_unreachable() {
     old.clock.advance(LEASE + LEASE / 3 - MOMENT);
     new.poll_and_wait().await;
     new.cut();
-    let before = new.describe_calls();
+    let before = new.link.describe_calls();
     new.observe_for(LEASE).await;
-    let asked = new.describe_calls() - before;
+    let asked = new.link.describe_calls() - before;
     assert!(asked <= 8, "{asked} queries during one lease");
 }
 
@@ -257,7 +257,7 @@ async fn the_wait_out_of_a_new_owner_starts_when_it_learns_of_its_epoch() {
     let new = old.follower().await;
     old.cut();
     old.clock.advance(LEASE * 2);
-    let go = new.hold_next_fence();
+    let go = new.link.hold_next_fence();
     new.poll_and_wait().await;
     // The old owner was only slow, and renews before the fence takes effect.
     old.heal();
@@ -279,7 +279,7 @@ async fn an_owner_that_has_written_after_the_status_was_reported_keeps_the_shard
     let new = old.follower().await;
     old.cut();
     old.clock.advance(LEASE * 2);
-    let go = new.hold_next_fence();
+    let go = new.link.hold_next_fence();
     new.poll_and_wait().await;
     old.heal();
     old.renew().await;
@@ -349,10 +349,10 @@ async fn the_status_is_requested_again_when_a_takeover_may_be_due() {
     let new = old.follower().await;
     old.cut();
     old.clock.advance(LEASE + LEASE / 3 - MOMENT * 20);
-    let before = new.describe_calls();
+    let before = new.link.describe_calls();
     new.observe_for(MOMENT * 30).await;
     assert_eq!(
-        new.describe_calls() - before,
+        new.link.describe_calls() - before,
         2,
         "once at the start and once when it is due"
     );
@@ -366,7 +366,7 @@ async fn a_replica_shows_no_data_before_it_holds_all_records_from_its_start() {
     owner.write("SET b 2").await;
     assert_eq!(follower.replica.standing(), Standing::Loading);
     // Both records arrive together, although there was only one at the start.
-    follower.refuse_readers(false);
+    follower.link.refuse_readers(false);
     follower.until_standing(Standing::Replica).await;
     follower.until(|| follower.command("GET b").0 == "\"2\"").await;
 }
@@ -377,12 +377,12 @@ fn a_replica_breaks_if_a_record_does_not_follow_the_one_before_it() {
         run(async {
             let owner = World::serving().await;
             let follower = owner.follower().await;
-            follower.twist(twist);
+            follower.link.twist(twist);
             owner.write("SET k v").await;
             follower.until_standing(Standing::Broken).await;
             let loading = owner.third_node_that_cannot_read().await;
-            loading.twist(twist);
-            loading.refuse_readers(false);
+            loading.link.twist(twist);
+            loading.link.refuse_readers(false);
             loading.until_standing(Standing::Broken).await;
         });
     }
@@ -395,8 +395,14 @@ async fn a_fenced_owner_that_keeps_its_image_reads_no_record_twice() {
     old.fence_by_another().await;
     old.renew().await;
     old.until_standing(Standing::Replica).await;
-    old.until(|| old.read_positions().last() == Lsn::new(2).as_ref()).await;
-    let again = old.read_positions().iter().filter(|from| **from == Lsn::FIRST).count();
+    old.until(|| old.link.read_positions().last() == Lsn::new(2).as_ref())
+        .await;
+    let again = old
+        .link
+        .read_positions()
+        .iter()
+        .filter(|from| **from == Lsn::FIRST)
+        .count();
     assert_eq!(again, 1, "only at the start");
 }
 
@@ -405,12 +411,12 @@ async fn a_fenced_owner_that_discarded_its_image_shows_no_data_before_it_has_rel
     let old = World::serving().await;
     old.write("SET k v").await;
     old.fence_by_another().await;
-    old.refuse_readers(true);
+    old.link.refuse_readers(true);
     let (_, _) = old.command("SET k lost");
     old.until_standing(Standing::Loading).await;
-    old.until(|| old.read_positions().len() > 3).await;
+    old.until(|| old.link.read_positions().len() > 3).await;
     assert_eq!(old.replica.standing(), Standing::Loading);
-    old.refuse_readers(false);
+    old.link.refuse_readers(false);
     old.until_standing(Standing::Replica).await;
     assert_eq!(old.command("GET k").0, "\"v\"");
 }
@@ -422,7 +428,7 @@ async fn an_owner_that_is_fenced_while_it_loads_follows() {
     let new = old.follower().await;
     new.cut();
     old.write("SET k w").await;
-    new.refuse_readers(true);
+    new.link.refuse_readers(true);
     new.heal();
     new.elect().await;
     new.poll_and_wait().await;
@@ -431,7 +437,7 @@ async fn an_owner_that_is_fenced_while_it_loads_follows() {
     old.fence_by_another().await;
     new.renew().await;
     new.until(|| new.replica.incarnation() != life).await;
-    new.refuse_readers(false);
+    new.link.refuse_readers(false);
     new.until_standing(Standing::Replica).await;
     assert_eq!(new.command("GET k").0, "\"w\"");
 }
@@ -452,14 +458,14 @@ async fn a_key_that_is_watched_on_a_replica_is_changed_by_a_record_of_the_owner(
 async fn a_reader_switches_to_another_log_node_only_if_records_are_missing_for_long() {
     let owner = World::serving().await;
     let follower = owner.follower().await;
-    follower.until(|| follower.read_positions().len() == 1).await;
+    follower.until(|| follower.link.read_positions().len() == 1).await;
     owner.write("SET k v").await;
     follower.observe_for(Duration::from_secs(10)).await;
-    assert_eq!(follower.read_positions().len(), 1, "it has all records");
-    follower.stall_readers();
+    assert_eq!(follower.link.read_positions().len(), 1, "it has all records");
+    follower.link.stall_readers();
     owner.write("SET k w").await;
     follower.observe_for(Duration::from_millis(900)).await;
-    assert_eq!(follower.read_positions().len(), 1, "the record may still arrive");
+    assert_eq!(follower.link.read_positions().len(), 1, "the record may still arrive");
     follower.observe_for(Duration::from_secs(2)).await;
     follower.until(|| follower.command("GET k").0 == "\"w\"").await;
 }

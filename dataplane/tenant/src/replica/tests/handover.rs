@@ -39,7 +39,7 @@ async fn a_shard_is_handed_over_to_the_first_choice_without_a_wait() {
     new.write("SET k x").await;
     // The old owner has kept its image.
     old.until(|| old.command("GET k").0 == "\"x\"").await;
-    assert_eq!(old.read_positions().iter().map(|from| from.get()).max(), Some(3));
+    assert_eq!(old.link.read_positions().iter().map(|from| from.get()).max(), Some(3));
     old.poll_and_wait().await;
     assert_eq!(old.known_primary(), new.node());
 }
@@ -126,7 +126,7 @@ async fn an_epoch_is_never_served_after_its_release_was_sent_even_if_that_was_lo
     let old = World::serving().await;
     old.write("SET k v").await;
     let new = old.follower().await;
-    old.lose_next_release();
+    old.link.lose_next_release();
     let before = old.replica.incarnation();
     order(&old, &new, FIRST);
     old.until_standing(Standing::Replica).await;
@@ -211,9 +211,9 @@ async fn a_handover_can_end_with_a_fence() {
 async fn only_the_two_nodes_of_a_handover_poll_the_log_more_often() {
     let second = Duration::from_secs(1);
     let asked = async |world: &World| {
-        let before = world.describe_calls();
+        let before = world.link.describe_calls();
         world.observe_for(second).await;
-        world.describe_calls() - before
+        world.link.describe_calls() - before
     };
     let old = World::serving().await;
     let (new, third) = (old.follower().await, old.second_follower().await);

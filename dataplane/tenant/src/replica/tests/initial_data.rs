@@ -42,11 +42,12 @@ async fn a_replica_starts_with_the_newest_snapshot_and_continues_with_the_log() 
     assert!(has_all(&follower));
     assert!(
         follower
+            .link
             .read_positions()
             .iter()
             .all(|from| *from > Lsn::new(2).unwrap()),
         "{:?}",
-        follower.read_positions()
+        follower.link.read_positions()
     );
     owner.write("SET c 4").await;
     follower.until(|| follower.command("GET c").0 == "\"4\"").await;
@@ -158,7 +159,7 @@ async fn a_replica_that_reads_only_the_log_reports_its_progress_until_it_follows
         total_bytes: owner.status().await.description.appended_bytes,
     };
     assert_eq!(follower.replica.report().loading, Some(expected));
-    follower.refuse_readers(false);
+    follower.link.refuse_readers(false);
     follower.until_standing(Standing::Replica).await;
     assert_eq!(follower.replica.report().loading, None);
 }
@@ -254,7 +255,7 @@ fn a_snapshot_with_another_history_is_never_used() {
             spoil(&store);
             let follower = owner.follower().await;
             assert!(has_all(&follower), "the log has all records");
-            assert!(follower.read_positions().contains(&Lsn::FIRST));
+            assert!(follower.link.read_positions().contains(&Lsn::FIRST));
 
             assert!(sound.trim(&owner.log));
             let other = owner.third_node_with(with(&store));

@@ -34,7 +34,7 @@ async fn after_reading_what_is_lost() -> (World, World, MemoryLog) {
     owner.renew().await;
     owner.until_standing(Standing::Replica).await;
     let follower = owner.follower().await;
-    follower.read_from(&lost);
+    follower.link.read_from(&lost);
     owner.log.interrupt_tails();
     shows(&follower, "lost").await;
     (owner, follower, lost)
@@ -154,7 +154,7 @@ async fn a_replica_that_has_read_lost_records_reloads_its_data_after_the_next_wr
     for value in ["a", "b"] {
         owner.write(&format!("SET k {value}")).await;
     }
-    follower.read_from(&owner.log);
+    follower.link.read_from(&owner.log);
     lost.interrupt_tails();
     shows(&follower, "b").await;
 }
@@ -162,7 +162,7 @@ async fn a_replica_that_has_read_lost_records_reloads_its_data_after_the_next_wr
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn a_replica_that_has_read_lost_records_can_still_take_the_shard_over() {
     let (owner, follower, lost) = after_reading_what_is_lost().await;
-    follower.read_from(&owner.log);
+    follower.link.read_from(&owner.log);
     lost.interrupt_tails();
     owner.clock.advance(LEASE * 2);
     follower.until_owner().await;
@@ -173,7 +173,7 @@ async fn a_replica_that_has_read_lost_records_can_still_take_the_shard_over() {
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn a_replica_that_has_read_lost_records_detects_them_when_it_is_fenced_for() {
     let (owner, follower, lost) = after_reading_what_is_lost().await;
-    follower.read_from(&owner.log);
+    follower.link.read_from(&owner.log);
     lost.interrupt_tails();
     follower.elect().await;
     follower.poll().await;

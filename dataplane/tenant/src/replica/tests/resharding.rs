@@ -134,7 +134,7 @@ async fn the_seal_of_the_first_parent_decides_and_a_child_waits_for_all() {
     second.write("FLUSHALL").await;
     second.replica.topology().set_layout(Arc::new(layout));
 
-    second.refuse_readers(true);
+    second.link.refuse_readers(true);
     first.order_seal();
     first.until_standing(Standing::Sealed).await;
     child.idle().await;
@@ -142,7 +142,7 @@ async fn the_seal_of_the_first_parent_decides_and_a_child_waits_for_all() {
     second.write(&format!("SET {HIGH} 2")).await;
 
     // The seal of the first one is enough.
-    second.refuse_readers(false);
+    second.link.refuse_readers(false);
     child.until_serving().await;
     assert_eq!([child.get(LOW), child.get(HIGH)], ["\"1\"", "\"2\""]);
 }
@@ -170,7 +170,7 @@ async fn a_new_owner_that_finds_the_seal_never_serves() {
     })
     .await;
     let follower = parent.follower().await;
-    follower.stall_readers();
+    follower.link.stall_readers();
     parent.order_seal();
     parent.until_standing(Standing::Sealed).await;
     follower.elect().await;
@@ -245,7 +245,7 @@ async fn a_retired_replica_redirects_without_the_log() {
     let child = World::beginning_with(setup(&retired, stream(10)));
     let old = child.shard_on(1, &retired, 1);
     old.until_standing(Standing::Sealed).await;
-    assert_eq!((old.describe_calls(), old.replica.cluster().shards.len()), (0, 2));
+    assert_eq!((old.link.describe_calls(), old.replica.cluster().shards.len()), (0, 2));
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]

@@ -198,14 +198,14 @@ async fn a_replica_with_an_older_engine_that_was_fenced_for_gives_the_shard_up()
     upgraded.write("SET k new").await;
     older.elect().await;
     older.heal();
-    older.refuse_readers(true);
+    older.link.refuse_readers(true);
     older.poll_and_wait().await;
     assert_eq!(
         older.replica.standing(),
         Standing::Loading,
         "it owns the shard and is loading"
     );
-    older.refuse_readers(false);
+    older.link.refuse_readers(false);
     older.until_standing(Standing::Outdated).await;
     upgraded.renew().await;
     upgraded.until_standing(Standing::Replica).await;

@@ -1,7 +1,6 @@
 //! One shard in its own process, with a log that outlives it.
 
 use std::cell::RefCell;
-use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,10 +14,8 @@ use tenure_log::{
     Append, Draft, EngineVersion, Fence, Granted, Log, ManualClock, MemoryLog, MemoryOptions, StreamStatus,
 };
 use tenure_ownership::{ENGINE_VERSION, Standing, Ticket};
-use tenure_types::{
-    Clock, ClusterSpec, Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId, TenantSpec,
-};
-use tokio::sync::{oneshot, watch};
+use tenure_types::{Clock, ClusterSpec, Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId};
+use tokio::sync::watch;
 use tokio::task::{JoinHandle, LocalSet};
 
 use super::store::Store;
@@ -29,7 +26,7 @@ use crate::replica::renew::renew_now;
 use crate::replica::{Replica, ReplicaParts, Replicas, Turn, run_replica};
 use crate::session::{Found, Registered, Table};
 use crate::snapshots::Snapshots;
-use crate::testing::{FaultyLog, Twist, observe_for_tests};
+use crate::testing::{FaultyLog, observe_for_tests};
 
 pub(super) const LEASE_LENGTH: LeaseLength = LeaseLength::from_millis(1200).unwrap();
 pub(super) const LEASE: Duration = LEASE_LENGTH.as_duration();
@@ -70,8 +67,9 @@ pub(super) struct World {
     pub(super) log: MemoryLog,
     pub(super) clock: Arc<ManualClock>,
     pub(super) replica: Rc<Replica>,
+    /// Connection of the process to the log, whose faults a test controls.
+    pub(super) link: FaultyLog,
     setup: Setup,
-    link: FaultyLog,
     table: Table,
     stop: watch::Sender<bool>,
     life: RefCell<Option<JoinHandle<()>>>,
@@ -126,9 +124,16 @@ impl World {
 
     /// Starts a primary with this setup, and waits until it holds the lease.
     pub(super) async fn serving_with(setup: Setup) -> Self {
-        let world = Self::beginning_with(setup);
-        world.until_serving().await;
-        world
+        Self::serving_on(MemoryOptions::default().credit_bytes, setup).await
+    }
+
+    /// Starts a primary with these settings of the cluster, and waits until it holds the lease.
+    pub(super) async fn serving_with_spec(spec: ClusterSpec) -> Self {
+        let setup = Setup {
+            spec,
+            ..Setup::default()
+        };
+        Self::serving_with(setup).await
     }
 
     /// Starts the first choice of a new shard.
@@ -218,8 +223,8 @@ impl World {
 
     async fn following_blindly(&self, node: NodeId, seed: u64) -> Self {
         let world = self.other(node, seed, self.setup.clone());
-        world.refuse_readers(true);
-        world.until(|| !world.read_positions().is_empty()).await;
+        world.link.refuse_readers(true);
+        world.until(|| !world.link.read_positions().is_empty()).await;
         world
     }
 
@@ -416,21 +421,6 @@ impl World {
         self.link.heal();
     }
 
-    /// Delays the next append in the log until the returned sender is used. Meanwhile the log is busy.
-    pub(super) fn fill_with_next_append(&self) -> oneshot::Sender<()> {
-        self.link.fill_with_next_append()
-    }
-
-    /// Returns the number of appends that the process has sent.
-    pub(super) fn appends(&self) -> u64 {
-        self.link.appends()
-    }
-
-    /// Stops its current readers without ending them.
-    pub(super) fn stall_readers(&self) {
-        self.link.stall_readers();
-    }
-
     /// Freezes the reported status of the stream, or shows the current one again.
     pub(super) async fn show_past_status(&self, is_past: bool) {
         let past = if is_past { Some(self.status().await) } else { None };
@@ -443,51 +433,11 @@ impl World {
         trouble.map(|trouble| trouble.reason).unwrap_or_default()
     }
 
-    /// Delays the next fence until the returned sender is used.
-    pub(super) fn hold_next_fence(&self) -> oneshot::Sender<()> {
-        self.link.hold_next_fence()
-    }
-
-    /// Sets whether new readers get an error.
-    pub(super) fn refuse_readers(&self, is_refused: bool) {
-        self.link.refuse_readers(is_refused);
-    }
-
-    /// Corrupts all further batches that it reads.
-    pub(super) fn twist(&self, twist: Twist) {
-        self.link.twist(twist);
-    }
-
-    /// Makes new readers read from this log.
-    pub(super) fn read_from(&self, log: &MemoryLog) {
-        self.link.read_from(log);
-    }
-
-    /// Returns the start positions of all of its readers.
-    pub(super) fn read_positions(&self) -> Vec<Lsn> {
-        self.link.read_positions()
-    }
-
-    /// Returns the number of its status queries.
-    pub(super) fn describe_calls(&self) -> u64 {
-        self.link.describe_calls()
-    }
-
     /// Polls the status of the streams for this time, like a worker.
     pub(super) async fn observe_for(&self, time: Duration) {
         let log: Arc<dyn Log> = Arc::new(self.link.clone());
         let observing = observe_for_tests(log, Replicas::of(vec![Rc::clone(&self.replica)]), LEASE / 6);
         let _ = tokio::time::timeout(time, observing).await;
-    }
-
-    /// Loses the answer to its next fence. The fence takes effect.
-    pub(super) fn lose_answer_of_next_fence(&self) {
-        self.link.lose_answer_of_next_fence();
-    }
-
-    /// Loses its next release, which has no effect.
-    pub(super) fn lose_next_release(&self) {
-        self.link.lose_next_release();
     }
 
     /// Orders the owner of this epoch to hand the shard over to this node.
@@ -599,13 +549,7 @@ pub(super) fn cluster() -> ClusterLayout {
     };
     ClusterLayout {
         name: "test".to_owned(),
-        tenant: TenantId::new(1),
-        tenant_name: "demo".to_owned(),
-        tenant_spec: TenantSpec::default(),
         seed: 7,
-        users: crate::testing::cluster().users,
-        spec: ClusterSpec::default(),
-        tls: None,
         shards: vec![ShardLayout {
             name: "0001".to_owned(),
             stream: STREAM,
@@ -618,9 +562,7 @@ pub(super) fn cluster() -> ClusterLayout {
             give_up: None,
             begins_with_snapshot: false,
         }],
-        plugins: Vec::new(),
-        resharding: None,
-        retired: Vec::new(),
+        ..crate::testing::cluster()
     }
 }
 

@@ -81,11 +81,7 @@ impl Dispatch<'_, '_> {
     /// already, or if the request has waited too long.
     fn await_memory(&self, bytes: usize) -> Option<Next> {
         let bytes = bytes.min(self.replica.frontend.clients.awaited_bytes_max(self.all_bytes_max()));
-        let available = self
-            .replica
-            .frontend
-            .clients
-            .output_bytes_max(self.client, self.all_bytes_max());
+        let available = self.output_bytes_max();
         (self.may_await_memory && available < bytes).then_some(Next::Wait(Wait::Memory { bytes }))
     }
 

@@ -1,7 +1,5 @@
 //! Removal of a replica from a worker. The clock of the node stands still. In tests without sockets the time of tokio is paused.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::cell::Cell;
 use std::net::Ipv4Addr;
 
 use tenure_log::{Log, ManualClock, MemoryLog, MemoryOptions};
