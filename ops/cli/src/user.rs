@@ -167,11 +167,7 @@ impl OfCluster {
 fn create(arguments: Create) -> Result<(), Failure> {
     let Named { of, name } = arguments.user;
     let (client, tenant) = of.connect()?;
-    let given = arguments
-        .password_file
-        .as_deref()
-        .map(password::read_file)
-        .transpose()?;
+    let given = password::from_file(arguments.password_file.as_deref())?;
     let mut rules = arguments.rules.split_ascii_whitespace();
     let has_password = rules.any(|rule| rule.starts_with(['>', '#']) || rule.eq_ignore_ascii_case("nopass"));
     let generated = (given.is_none() && !arguments.certificate_only && !has_password).then(password::generate);
@@ -187,11 +183,7 @@ fn create(arguments: Create) -> Result<(), Failure> {
 fn update(arguments: Update) -> Result<(), Failure> {
     let Named { of, name } = arguments.user;
     let (client, tenant) = of.connect()?;
-    let given = arguments
-        .password_file
-        .as_deref()
-        .map(password::read_file)
-        .transpose()?;
+    let given = password::from_file(arguments.password_file.as_deref())?;
     let generated =
         (given.is_none() && (arguments.rotate_password || arguments.replace_password)).then(password::generate);
     let actions = [

@@ -64,11 +64,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             "only the new password works; open connections stay".to_owned(),
         ),
     };
-    let given = arguments
-        .password_file
-        .as_deref()
-        .map(password::read_file)
-        .transpose()?;
+    let given = password::from_file(arguments.password_file.as_deref())?;
     if arguments.replace {
         let what = printable(&format!(
             "lock out every application that has the current password of {tenant}/{name}"

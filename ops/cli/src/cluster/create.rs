@@ -84,7 +84,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
 /// Creates a cluster that starts empty, or with restored data.
 pub(super) fn create_cluster(name: String, restore: Option<Restore>, new: NewCluster) -> Result<(), Failure> {
     let client = new.api.connect()?;
-    let given = new.password_file.as_deref().map(password::read_file).transpose()?;
+    let given = password::from_file(new.password_file.as_deref())?;
     let generated = given.is_none().then(password::generate);
     let tenant = new.tenant.resolve(&client)?;
     let body = CreateCluster {

@@ -15,8 +15,13 @@ use tenure_program::failure::{Failure, OrHint};
 /// Length of generated passwords: 190 random bits.
 const GENERATED_LETTERS: usize = 32;
 
+/// Reads the password from `--password-file`, if that flag is set.
+pub(crate) fn from_file(file: Option<&Path>) -> Result<Option<String>, Failure> {
+    file.map(read_file).transpose()
+}
+
 /// Reads the password from a file with one line, without the line end.
-pub(crate) fn read_file(path: &Path) -> Result<String, Failure> {
+fn read_file(path: &Path) -> Result<String, Failure> {
     let shown = path.display();
     let text = fs::read_to_string(path).with_context(|| format!("could not read {shown}"));
     let text = text.or_hint("--password-file needs a file with one line: the password")?;
@@ -38,7 +43,7 @@ pub(crate) fn generate() -> String {
 /// Returns the password in the file or in TENURE_PASSWORD, if there is one.
 pub(super) fn given(file: Option<&Path>) -> Result<Option<String>, Failure> {
     let of_environment = || env::var("TENURE_PASSWORD").ok().filter(|password| !password.is_empty());
-    Ok(file.map(read_file).transpose()?.or_else(of_environment))
+    Ok(from_file(file)?.or_else(of_environment))
 }
 
 /// Returns the password for a login. Asks for it at a terminal if none is given.

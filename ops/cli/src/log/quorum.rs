@@ -1,17 +1,15 @@
 //! Direct connection to the log quorum, for commands that change its voters.
 //! It needs the certificate and the key of a log node, and works while the control plane is down.
 
-use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
 use clap::Args;
 use tenure_log_node::transport::{Timeouts, Transport};
 use tenure_log_node::{ChangeVoters, ChangeVotersError, NodeAddress, QuorumView, Stage};
-use tenure_program::failure::{DEFECT, Exit, Failure, OrHint};
+use tenure_program::failure::{Exit, Failure};
 use tenure_types::{NodeId, NodeRole};
 use tenure_wiring::log::bootstrap_file;
 use tenure_wiring::log::config::Config;
@@ -68,10 +66,9 @@ impl QuorumArguments {
         }
         let announced = credentials.grant().log_addresses.clone();
         ways_in.extend(announced.into_iter().map(|(node, address)| (node, address.to_string())));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let dial = Arc::new(Reroute(config.dial));
         Ok(Quorum {
-            runtime: runtime.context("could not start the runtime").or_hint(DEFECT)?,
+            runtime: tenure_program::runtime::start()?,
             voters: ChangeVoters {
                 transport: Transport::new(dial, Some(credentials), TIMEOUTS),
                 caller: node,

@@ -244,10 +244,7 @@ impl Service {
             changed
                 .with_context(|| format!("could not become the user {USER}"))
                 .or_hint("run it with sudo")?;
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .or_hint(DEFECT)?;
+            let runtime = tenure_program::runtime::start()?;
             let outcome = runtime.block_on(Box::pin(work()));
             runtime.shutdown_background();
             outcome

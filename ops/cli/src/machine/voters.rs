@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tenure_log_node::QuorumView;
-use tenure_program::failure::{DEFECT, Failure, OrHint};
+use tenure_program::failure::Failure;
 use tenure_types::{NodeId, NodeRole};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -55,10 +55,7 @@ pub(super) fn remove(node: NodeId) -> Result<usize, Failure> {
 fn spares() -> Result<impl FnMut(NodeId) -> Option<Node>, Failure> {
     let own = credentials(NodeRole::Log)?.1;
     let announced = own.grant().log_addresses.clone();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .or_hint(DEFECT)?;
+    let runtime = tenure_program::runtime::start()?;
     Ok(move |after| {
         let answers = |(node, address): &Node| {
             let connecting = async {

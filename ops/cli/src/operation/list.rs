@@ -50,8 +50,6 @@ fn table(operations: &[Operation]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tenure_admin::OperationState;
-
     use super::*;
 
     #[test]

@@ -60,10 +60,7 @@ pub struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let cluster = cluster(&module_in(&arguments.path)?, arguments.memory)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .or_hint(DEFECT)?;
+    let runtime = tenure_program::runtime::start()?;
     let mut options = DataNodeOptions::new(NODE, rand::random());
     if !arguments.for_test {
         let node = start(options, Arc::new(MachineClock))?;

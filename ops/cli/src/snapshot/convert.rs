@@ -10,7 +10,6 @@ use tempfile::NamedTempFile;
 use tenure_engine::rdb::{self, Dialect, Target, Written};
 use tenure_engine::{Image, ImageOptions};
 use tenure_program::failure::{Failure, OrHint};
-use tenure_types::EvictionPolicy;
 
 use crate::output::{say, size};
 
@@ -65,12 +64,7 @@ pub(crate) fn run(Arguments { from, to, server }: &Arguments) -> Result<(), Fail
 }
 
 fn read(path: &Path) -> anyhow::Result<Image> {
-    let mut image = Image::new(ImageOptions {
-        seed: rand::random(),
-        memory_bytes_max: None,
-        policy: EvictionPolicy::NoEviction,
-        request_bytes_max: 0,
-    });
+    let mut image = Image::new(ImageOptions::unlimited(rand::random(), 0));
     let file = tenure_snapshots::decompressed(File::open(path)?)?;
     rdb::read(file, &mut image, |_, _| true)?;
     Ok(image)

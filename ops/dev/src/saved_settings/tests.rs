@@ -24,6 +24,15 @@ fn load_or_create(folder: &Folder, flags: &Flags) -> Result<SavedSettings, Failu
     saved.write(folder).map(|()| saved)
 }
 
+type SetFlags = fn(&mut Flags);
+
+/// Returns the error of the command with these flags.
+fn refusal(folder: &Folder, set: SetFlags) -> String {
+    let mut flags = Flags::default();
+    set(&mut flags);
+    load_or_create(folder, &flags).unwrap_err().to_string()
+}
+
 #[test]
 fn a_folder_saves_its_settings_in_a_private_file() {
     let (temporary, folder) = folder();
@@ -47,61 +56,18 @@ fn a_folder_saves_its_settings_in_a_private_file() {
 fn a_flag_that_contradicts_the_folder_is_refused() {
     let (_temporary, folder) = folder();
     load_or_create(&folder, &Flags::default()).unwrap();
-    let flags = Flags::default();
-    let cases = [
-        (
-            Flags {
-                base_port: Some(1),
-                ..flags.clone()
-            },
-            "--base-port 7400, not 1",
-        ),
-        (
-            Flags {
-                log_nodes: Some(1),
-                ..flags.clone()
-            },
-            "--log-nodes 3, not 1",
-        ),
-        (
-            Flags {
-                log_groups: Some(2),
-                ..flags.clone()
-            },
-            "--log-groups 1, not 2",
-        ),
-        (
-            Flags {
-                data_nodes: Some(2),
-                ..flags.clone()
-            },
-            "--data-nodes 3, not 2",
-        ),
-        (
-            Flags {
-                shards: Some(2),
-                ..flags.clone()
-            },
-            "--shards 1, not 2",
-        ),
-        (
-            Flags {
-                replicas: Some(2),
-                ..flags.clone()
-            },
-            "--replicas 1, not 2",
-        ),
-        (
-            Flags {
-                memory: Some(1 << 30),
-                ..flags.clone()
-            },
-            "--memory 256MiB, not 1GiB",
-        ),
-        (Flags { no_tls: true, ..flags }, "with TLS, not --no-tls"),
+    let cases: &[(SetFlags, &str)] = &[
+        (|flags| flags.base_port = Some(1), "--base-port 7400, not 1"),
+        (|flags| flags.log_nodes = Some(1), "--log-nodes 3, not 1"),
+        (|flags| flags.log_groups = Some(2), "--log-groups 1, not 2"),
+        (|flags| flags.data_nodes = Some(2), "--data-nodes 3, not 2"),
+        (|flags| flags.shards = Some(2), "--shards 1, not 2"),
+        (|flags| flags.replicas = Some(2), "--replicas 1, not 2"),
+        (|flags| flags.memory = Some(1 << 30), "--memory 256MiB, not 1GiB"),
+        (|flags| flags.no_tls = true, "with TLS, not --no-tls"),
     ];
-    for (flags, reason) in cases {
-        let message = load_or_create(&folder, &flags).unwrap_err().to_string();
+    for (set, reason) in cases {
+        let message = refusal(&folder, *set);
         assert!(
             message.contains("has other settings: it was created with ") && message.contains(reason),
             "{message}"
@@ -112,89 +78,45 @@ fn a_flag_that_contradicts_the_folder_is_refused() {
 #[test]
 fn invalid_settings_are_refused_and_not_saved() {
     let (temporary, folder) = folder();
-    let flags = Flags::default();
-    let cases = [
+    let cases: &[(SetFlags, &str)] = &[
         (
-            Flags {
-                log_nodes: Some(0),
-                ..flags.clone()
-            },
+            |flags| flags.log_nodes = Some(0),
             "a dev platform has 1 to 9 log nodes, not 0",
         ),
         (
-            Flags {
-                log_groups: Some(65),
-                ..flags.clone()
-            },
+            |flags| flags.log_groups = Some(65),
             "a dev platform has 1 to 64 log groups, not 65",
         ),
         (
-            Flags {
-                data_nodes: Some(41),
-                ..flags.clone()
-            },
+            |flags| flags.data_nodes = Some(41),
             "a dev platform has 1 to 40 data nodes, not 41",
         ),
         (
-            Flags {
-                data_nodes: Some(0),
-                ..flags.clone()
-            },
+            |flags| flags.data_nodes = Some(0),
             "a dev platform has 1 to 40 data nodes, not 0",
         ),
         (
-            Flags {
-                replicas: Some(6),
-                ..flags.clone()
-            },
+            |flags| flags.replicas = Some(6),
             "a shard has at most 5 replicas, not 6",
         ),
         (
-            Flags {
-                shards: Some(16_385),
-                ..flags.clone()
-            },
+            |flags| flags.shards = Some(16_385),
             "cannot be divided among 16385 shards",
         ),
         (
-            Flags {
-                replicas: Some(3),
-                ..flags.clone()
-            },
+            |flags| flags.replicas = Some(3),
             "a primary and 3 replicas need 4 data nodes",
         ),
+        (|flags| flags.shards = Some(0), "cannot be divided among 0 shards"),
+        (|flags| flags.base_port = Some(65_434), "the last would be 65536"),
+        (|flags| flags.base_port = Some(0), "not enough ports from 0 on"),
         (
-            Flags {
-                shards: Some(0),
-                ..flags.clone()
-            },
-            "cannot be divided among 0 shards",
-        ),
-        (
-            Flags {
-                base_port: Some(65_434),
-                ..flags.clone()
-            },
-            "the last would be 65536",
-        ),
-        (
-            Flags {
-                base_port: Some(0),
-                ..flags.clone()
-            },
-            "not enough ports from 0 on",
-        ),
-        (
-            Flags {
-                shards: Some(2),
-                memory: Some(1),
-                ..flags
-            },
+            |flags| (flags.shards, flags.memory) = (Some(2), Some(1)),
             "each shard needs memory",
         ),
     ];
-    for (flags, reason) in cases {
-        let message = load_or_create(&folder, &flags).unwrap_err().to_string();
+    for (set, reason) in cases {
+        let message = refusal(&folder, *set);
         assert!(message.contains(reason), "{message}");
     }
     assert!(!temporary.path().join(FILE).exists());

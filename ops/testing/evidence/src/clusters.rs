@@ -62,9 +62,7 @@ pub(crate) async fn measure(settings: &Settings, count: u32) -> Result<()> {
     {
         return Ok(());
     }
-    let folder = tempfile::Builder::new()
-        .prefix("clusters-")
-        .tempdir_in(settings.results.folder())?;
+    let folder = tempfile::TempDir::with_prefix_in("clusters-", settings.results.folder())?;
     let mut options = PlatformOptions::new(&settings.binary, folder.path());
     options.log.profile = settings.profile.into();
     options.data.profile = options.log.profile;

@@ -109,9 +109,7 @@ struct Measured {
 
 impl Bench {
     async fn start(settings: &Settings, log_groups: u32) -> Result<Self> {
-        let folder = tempfile::Builder::new()
-            .prefix("neighbours-")
-            .tempdir_in(settings.results.folder())?;
+        let folder = tempfile::TempDir::with_prefix_in("neighbours-", settings.results.folder())?;
         let mut options = LogNodesOptions::new(&settings.binary, folder.path());
         options.metrics = Some(Ports::Claimed);
         options.profile = settings.profile.into();

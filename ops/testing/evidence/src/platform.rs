@@ -66,9 +66,7 @@ pub(crate) struct Platform {
 impl Platform {
     /// Starts the platform and waits until the cluster exists. Its files are on the same disk as the results.
     pub(crate) async fn start(settings: &Settings, network: Network) -> Result<Self> {
-        let folder = tempfile::Builder::new()
-            .prefix("platform-")
-            .tempdir_in(settings.results.folder())?;
+        let folder = tempfile::TempDir::with_prefix_in("platform-", settings.results.folder())?;
         let mut options = PlatformOptions::new(&settings.binary, folder.path());
         options.log.profile = settings.profile.into();
         options.data.profile = options.log.profile;

@@ -78,9 +78,7 @@ struct Bench {
 
 impl Bench {
     async fn start(settings: &Settings, gigabytes: u32) -> Result<Self> {
-        let folder = tempfile::Builder::new()
-            .prefix("recovery-")
-            .tempdir_in(settings.results.folder())?;
+        let folder = tempfile::TempDir::with_prefix_in("recovery-", settings.results.folder())?;
         let mut options = LogNodesOptions::new(&settings.binary, folder.path());
         options.profile = settings.profile.into();
         options.cap_bytes = CAP_BYTES;

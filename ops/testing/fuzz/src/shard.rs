@@ -3,7 +3,7 @@
 use tenure_engine::command::Call;
 use tenure_engine::testing::{TextReply, words};
 use tenure_engine::{Image, ImageOptions, Mode, OwnedArgs, Protocol, Random, commands};
-use tenure_types::{EvictionPolicy, WallTime};
+use tenure_types::WallTime;
 
 /// Time of all commands.
 const NOW: WallTime = WallTime::from_unix_millis(1_700_000_000_000);
@@ -44,15 +44,9 @@ impl Shard {
         let (args, mut reply): (OwnedArgs, _) = (words.iter().collect(), TextReply::new(Protocol::Resp3));
         self.primary.begin_turn(self.now, Mode::Primary);
         self.primary.forget_lookups();
-        let outcome = (command.run)(&mut Call {
-            args: args.as_args(),
-            image: &mut self.primary,
-            random: &mut Random::new(1),
-            reply: &mut reply,
-            wait: None,
-            is_retry: false,
-            log_space_bytes: usize::MAX,
-        });
+        let mut random = Random::new(1);
+        let mut call = Call::new(args.as_args(), &mut self.primary, &mut random, &mut reply);
+        let outcome = (command.run)(&mut call);
         self.replica.replay(self.now, &self.primary.take_effects()).unwrap();
         assert_eq!(self.primary.digest(), self.replica.digest(), "{}", command.spec.name);
         outcome.ok().map(|()| reply.finish())
@@ -61,12 +55,7 @@ impl Shard {
 
 /// Returns an empty image.
 pub(crate) fn image() -> Image {
-    let mut image = Image::new(ImageOptions {
-        seed: 7,
-        memory_bytes_max: None,
-        policy: EvictionPolicy::NoEviction,
-        request_bytes_max: 1 << 20,
-    });
+    let mut image = Image::new(ImageOptions::unlimited(7, 1 << 20));
     image.begin_turn(NOW, Mode::Primary);
     image
 }

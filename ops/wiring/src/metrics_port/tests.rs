@@ -1,5 +1,4 @@
 //! Metrics port: access, responses, and errors at its start. Its limits are tested in `tenure_control_server`.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::sync::atomic::AtomicUsize;
 

@@ -123,7 +123,6 @@ fn parse(stat: &str) -> Option<Thread> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
     use super::*;
 
