@@ -1,5 +1,4 @@
 //! Handshakes between credentials, in memory.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
 use std::io;

@@ -4,7 +4,6 @@
 
 mod by_name;
 
-use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 

@@ -3,7 +3,6 @@
 //! completes the requests in flight in bounded time. The REST API has its own thread, so that no flood of requests
 //! makes nodes look lost. The caller provides ports, files, clocks and signals.
 
-use std::future::Future;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;

@@ -25,7 +25,6 @@ mod schema;
 pub(crate) mod sign_in;
 mod token;
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -32,11 +32,6 @@ impl<'a> ReplyWriter<'a> {
         self.version
     }
 
-    /// Length of the buffer in bytes, including what it held before.
-    pub fn buffered_bytes(&self) -> usize {
-        self.out.len()
-    }
-
     /// Writes a simple string, such as `+OK`.
     pub fn simple(&mut self, text: &[u8]) {
         self.line(b'+', text);

@@ -1,5 +1,4 @@
 //! Results, errors and limits of scripts, with a host that has no data.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

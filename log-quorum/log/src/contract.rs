@@ -16,7 +16,6 @@
     reason = "a rule is a test: it fails by panicking"
 )]
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! Runs the contract suite against the in-memory log.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;

@@ -8,7 +8,6 @@ mod handshakes;
 
 use std::any::Any;
 use std::fmt;
-use std::future::Future;
 use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;

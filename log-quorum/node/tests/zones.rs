@@ -8,7 +8,6 @@
 mod quorum;
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

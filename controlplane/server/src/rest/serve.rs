@@ -2,7 +2,6 @@
 //! A stop waits for the requests in flight, at most 5 s. A connection is closed if the next request takes too long to
 //! arrive, or if its head is too large. `connection` limits the number of connections.
 
-use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::pin::pin;

@@ -91,8 +91,6 @@ pub(super) fn authorized_plugin(world: &World, peer: &Peer, sha256: &[u8]) -> Op
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use tenure_control_model::{Change, ClusterState, Expect, Plugin, PluginVersion, ReplicaState, Write};
     use tenure_control_store::{SqliteStore, Store};
     use tenure_log::{ManualClock, MemoryLog, MemoryOptions};

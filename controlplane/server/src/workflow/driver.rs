@@ -3,7 +3,6 @@
 //! is left as it is, because a newer control plane has started it.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
 //! Code that is accepted and refused. `ops/tenure/tests/all/scripts.rs` compares random code with redis-server.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
 

@@ -1,5 +1,4 @@
 //! Reactions of a node to the control plane, which the test simulates through a channel.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod bulletin;
 mod plugins;

@@ -507,7 +507,6 @@ mod tests {
     use tenure_types::TenantId;
 
     use super::*;
-    use crate::layout::RouteLayout;
 
     #[test]
     fn a_tenant_has_one_share_of_connections_however_many_clusters_it_has() {

@@ -1,5 +1,4 @@
 //! Clients that never get to a primary, and primaries that vanish. The clock of the runtime is paused: it advances when everything waits.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::net::{IpAddr, Ipv4Addr};
 

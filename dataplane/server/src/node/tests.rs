@@ -1,5 +1,4 @@
 //! A running node that gets new layouts, with its threads, its ports and an in-memory log. Its clock stands still, so leases don't expire.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod addresses;
 mod gateway;

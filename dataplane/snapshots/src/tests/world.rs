@@ -14,9 +14,7 @@ use tenure_engine::{DatabaseNumber, Effect, Image, ImageOptions, MetadataChange}
 use tenure_log::{
     Append, Create, Draft, EngineVersion, Fence, Log, ManualClock, MemoryLog, MemoryOptions, StreamStatus,
 };
-use tenure_types::{
-    Clock, Epoch, EvictionPolicy, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId, WallTime,
-};
+use tenure_types::{Clock, Epoch, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 
 use super::faults::{Faulty, splitmix};
@@ -36,12 +34,7 @@ const SHORT_RETRY_POLICY: RetryPolicy = RetryPolicy {
     ..RETRY_POLICY
 };
 
-pub(super) const OPTIONS: ImageOptions = ImageOptions {
-    seed: 99,
-    memory_bytes_max: None,
-    policy: EvictionPolicy::NoEviction,
-    request_bytes_max: 0,
-};
+pub(super) const OPTIONS: ImageOptions = ImageOptions::unlimited(99, 0);
 
 impl Store {
     /// Loads the newest intact snapshot without reporting progress.

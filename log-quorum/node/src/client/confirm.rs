@@ -4,7 +4,6 @@
 //! the query. If a node is late the others are asked, too, but its answer still counts. Groups never wait for each other.
 
 use std::collections::btree_map::{BTreeMap, Entry};
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 

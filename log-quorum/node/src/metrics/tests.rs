@@ -1,5 +1,4 @@
 //! Tests of the naming rules for metrics and of the measured syncs.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::Bytes;
 use tenure_log::ManualClock;

@@ -4,7 +4,6 @@
 
 pub(crate) mod owner;
 
-use std::future::Future;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::thread::JoinHandle;

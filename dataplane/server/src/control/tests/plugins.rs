@@ -1,8 +1,6 @@
 //! Plugins of the desired state: fetching, storing, compiling, replacing and removing their modules.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 
 use tenure_plugin_abi::MODULE_BYTES_MAX;
 use tenure_tenant::testing::plugins::{COMPILED_BYTES, FakeCompiler, wasm};

@@ -1,7 +1,6 @@
 //! Tests of the pending calls.
 
 use super::*;
-use crate::client::call_limit::CallLimit;
 use crate::client::samples::{append, create, pending_append, pending_create};
 use futures::FutureExt;
 use tenure_log::{Appended, CallError, Reply};

@@ -1,9 +1,7 @@
 //! Tests of the queue without a Raft group: the tests send calls and complete proposals themselves.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
-use std::time::Duration;
 
 use futures::FutureExt;
 use proptest::prelude::*;

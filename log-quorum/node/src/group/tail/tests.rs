@@ -1,5 +1,4 @@
 //! Tests of readers with a journal that caches only a few records.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::sync::Mutex;
 

@@ -1,6 +1,5 @@
 //! Tests of making, replacing, losing and copying group snapshots on simulated disks, with the real journal and state
 //! machine.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

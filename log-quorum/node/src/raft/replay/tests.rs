@@ -1,5 +1,4 @@
 //! Tests of replay: one process writes a journal, and the next one reads it.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
 //! Tests of the first messages of real clients.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io::Write;
 use std::sync::Arc;

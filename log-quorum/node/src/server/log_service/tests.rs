@@ -1,5 +1,4 @@
 //! Tests with a single-node quorum and callers over in-memory connections.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io;
 use std::pin::Pin;
