@@ -568,8 +568,8 @@ pub(crate) const ALL: &[Mutation] = &[
         file: "log-quorum/node/src/transport.rs",
         text: "const BULK_SILENCES: u32 = 60;",
         without: "const BULK_SILENCES: u32 = 1;",
-        target: "--package tenure-log-node --test zones",
-        test: "a_large_record_is_committed_over_links_that_are_too_slow_for_every_timeout",
+        target: "--package tenure-log-node --test all",
+        test: "zones::a_large_record_is_committed_over_links_that_are_too_slow_for_every_timeout",
     },
     Mutation {
         name: "scripts-off",

@@ -1,11 +1,5 @@
 //! Tests of three nodes with purged journals, over real local connections and on simulated disks: a node that is away
 //! for longer than the others keep their entries, a node that is slower than the others, and small logs that are full.
-#![allow(
-    clippy::unwrap_used,
-    reason = "clippy knows test code by #[test], not the helpers beside it"
-)]
-
-mod quorum;
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -16,14 +10,13 @@ use futures::StreamExt;
 use prometheus::Registry;
 use tenure_log::{AppendVerdict, CallError, Chain, Credit, Log, Record, StreamPoint, Trim, TrimRefused};
 use tenure_log_node::transport::{TcpDial, Transport};
-use tenure_log_node::{Bootstrap, ClientOptions, Member, NodeOptions, Profile, QuorumLog};
+use tenure_log_node::{Bootstrap, ClientOptions, Member, Profile, QuorumLog};
 use tenure_log_protocol::{RECENT_RECORDS_MAX, RECORD_OVERHEAD_BYTES};
-use tenure_log_storage::WalOptions;
 use tenure_log_storage::fault::SimDisk;
 use tenure_types::{GroupId, Lsn, StreamId, TenantId};
 
-use self::quorum::owner::{Owner, answered};
-use self::quorum::{Process, run};
+use crate::quorum::owner::{Owner, answered};
+use crate::quorum::{self, Process, run};
 
 const STREAM: StreamId = StreamId::new(GroupId::new(0), 1);
 const OTHER_STREAM: StreamId = StreamId::new(GroupId::new(0), 2);
@@ -45,16 +38,11 @@ fn transport() -> Transport {
 
 impl Node {
     fn start(member: &Member, bootstrap: &Bootstrap, disk: SimDisk, port: TcpListener) -> Self {
-        let mut options = NodeOptions::new(member.node);
+        let mut options = quorum::options(member, bootstrap, 64 << 10);
         options.disk_cap_bytes = CAP_BYTES;
-        options.bootstrap = Some(bootstrap.clone());
         options.profile = Profile::Fast;
-        options.wal = WalOptions {
-            segment_bytes: 64 << 10,
-            // Small, so that a slow disk still responds in time.
-            batch_bytes_max: 128 << 10,
-            ..WalOptions::default()
-        };
+        // Small, so that a slow disk still responds in time.
+        options.wal.batch_bytes_max = 128 << 10;
         options.snapshot_floor_bytes = 128 << 10;
         options.journal_tail_bytes = 0;
         let registry = options.registry.clone();

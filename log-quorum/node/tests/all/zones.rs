@@ -1,11 +1,5 @@
 //! Tests of three nodes in different zones, over in-memory connections and on simulated disks. Nothing waits for the
 //! real machine, so minutes of simulated time pass at once.
-#![allow(
-    clippy::unwrap_used,
-    reason = "clippy knows test code by #[test], not the helpers beside it"
-)]
-
-mod quorum;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,15 +10,16 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use tenure_log::{Chain, Log, ManualClock, Renew};
 use tenure_log_node::transport::{Accept, Dial, Io, Transport};
-use tenure_log_node::{ClientOptions, ColdReads, Drive, LogNode, Member, NodeOptions, Profile, QuorumLog};
+use tenure_log_node::{ClientOptions, ColdReads, Drive, LogNode, Member, Profile, QuorumLog};
 use tenure_log_storage::fault::SimDisk;
-use tenure_log_storage::{Wal, WalOptions, WalWriter, Wrote};
+use tenure_log_storage::{Wal, WalWriter, Wrote};
 use tenure_types::{GroupId, Lsn, NodeId, StreamId, TenantId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, split};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::LocalSet;
 
-use self::quorum::owner::{Owner, answered};
+use crate::quorum;
+use crate::quorum::owner::{Owner, answered};
 
 /// Zones of the nodes 1, 2 and 3.
 const ZONES: [&str; 3] = ["a", "b", "c"];
@@ -107,14 +102,9 @@ impl Quorum {
             Duration::from_secs(1),
         );
         for ((member, zone), port) in bootstrap.members.iter().zip(ZONES).zip(ports) {
-            let mut options = NodeOptions::new(member.node);
-            options.bootstrap = Some(bootstrap.clone());
+            let mut options = quorum::options(member, &bootstrap, 1 << 20);
             options.profile = Profile::Fast;
             options.cold_reads = ColdReads::Inline;
-            options.wal = WalOptions {
-                segment_bytes: 1 << 20,
-                ..WalOptions::default()
-            };
             options.zone = zone.to_owned();
             let (disk, clock) = (Arc::new(SimDisk::new()), Arc::new(ManualClock::new()));
             let node = LogNode::start(options, disk, clock, transport.clone(), drive()).await;

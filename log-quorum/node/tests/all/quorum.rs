@@ -1,6 +1,4 @@
 //! Quorum of three real nodes and its clients, for the tests. The clocks of the nodes stand still.
-#![allow(dead_code, reason = "each test file uses its own part")]
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 pub(crate) mod owner;
 
@@ -14,7 +12,7 @@ use tenure_log_node::transport::{Dial, Timeouts, Transport};
 use tenure_log_node::{
     Bootstrap, ClientOptions, LogNode, Member, NodeAddress, NodeOptions, QuorumLog, drive_by_thread,
 };
-use tenure_log_storage::{Disk, QuorumId, Scheduling};
+use tenure_log_storage::{Disk, QuorumId, Scheduling, WalOptions};
 use tenure_types::{Incarnation, LeaseLength, NodeId, WallTime};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
@@ -48,6 +46,17 @@ pub(crate) fn bootstrap(groups: u32, addresses: impl IntoIterator<Item = String>
         good_until: WallTime::from_unix_millis(u64::MAX),
         members: (1..).zip(addresses).map(member).collect(),
     }
+}
+
+/// Options of a member of a new quorum, with journal segments of this size.
+pub(crate) fn options(member: &Member, bootstrap: &Bootstrap, segment_bytes: u64) -> NodeOptions {
+    let mut options = NodeOptions::new(member.node);
+    options.bootstrap = Some(bootstrap.clone());
+    options.wal = WalOptions {
+        segment_bytes,
+        ..WalOptions::default()
+    };
+    options
 }
 
 /// Starts the three members of a new quorum with one group, each with a local port.

@@ -1,12 +1,5 @@
 //! Test of three nodes with journals on the real disk, and hundreds of streams that write to one log group at full
 //! speed.
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "clippy knows test code by #[test], not the helpers beside it"
-)]
-
-mod quorum;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::TcpListener;
@@ -21,14 +14,14 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use tenure_log::{Append, AppendVerdict, CallError, Chain, Log, Record, StreamPoint, Unknown};
 use tenure_log_node::transport::{TcpDial, Transport};
-use tenure_log_node::{Bootstrap, ClientOptions, Member, NodeOptions, QuorumLog};
-use tenure_log_storage::{StdDisk, WalOptions};
+use tenure_log_node::{Bootstrap, ClientOptions, Member, QuorumLog};
+use tenure_log_storage::StdDisk;
 use tenure_types::{GroupId, Lsn, StreamId, TenantId};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use self::quorum::Process;
-use self::quorum::owner::Owner;
+use crate::quorum::owner::Owner;
+use crate::quorum::{self, Process};
 
 const TENANTS: u32 = 24;
 const STREAMS: u32 = 10 * TENANTS;
@@ -57,12 +50,7 @@ fn transport() -> Transport {
 }
 
 fn start(member: &Member, bootstrap: &Bootstrap, folder: &Path, port: TcpListener) -> Process {
-    let mut options = NodeOptions::new(member.node);
-    options.bootstrap = Some(bootstrap.clone());
-    options.wal = WalOptions {
-        segment_bytes: 16 << 20,
-        ..WalOptions::default()
-    };
+    let options = quorum::options(member, bootstrap, 16 << 20);
     let folder = folder.join(member.node.to_string());
     std::fs::create_dir(&folder).unwrap();
     let disk = Arc::new(StdDisk::open(folder).unwrap());

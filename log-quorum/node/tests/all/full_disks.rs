@@ -1,7 +1,4 @@
 //! Test of three nodes with a full disk, over real local connections and on simulated disks.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod quorum;
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -11,13 +8,12 @@ use std::time::Duration;
 use futures::StreamExt;
 use tenure_log::{Chain, Create, Delete, Log};
 use tenure_log_node::transport::{TcpDial, Transport};
-use tenure_log_node::{Bootstrap, ClientOptions, Member, NodeOptions, Profile, QuorumLog};
-use tenure_log_storage::WalOptions;
+use tenure_log_node::{Bootstrap, ClientOptions, Member, Profile, QuorumLog};
 use tenure_log_storage::fault::SimDisk;
 use tenure_types::{GroupId, Lsn, NodeId, StreamId, TenantId};
 
-use self::quorum::owner::{Owner, answered};
-use self::quorum::{Process, run};
+use crate::quorum::owner::{Owner, answered};
+use crate::quorum::{self, Process, run};
 
 struct Node {
     member: Member,
@@ -30,13 +26,8 @@ fn transport() -> Transport {
 }
 
 fn start(member: &Member, bootstrap: &Bootstrap, port: TcpListener) -> Node {
-    let mut options = NodeOptions::new(member.node);
-    options.bootstrap = Some(bootstrap.clone());
+    let mut options = quorum::options(member, bootstrap, 1 << 20);
     options.profile = Profile::Fast;
-    options.wal = WalOptions {
-        segment_bytes: 1 << 20,
-        ..WalOptions::default()
-    };
     let disk = SimDisk::new();
     Node {
         member: member.clone(),
