@@ -27,6 +27,11 @@ fn operation(state: &str, more: &str) -> String {
     )
 }
 
+fn failed_operation(detail: &str) -> String {
+    let error = format!(r#","error":{{"code":"superseded","detail":"{detail}"}}"#);
+    operation("FAILED", &error)
+}
+
 fn change(state: &str) -> String {
     format!(
         r#"{{"cluster":{CLUSTER},"operation":{},"shards":[]}}"#,
@@ -60,7 +65,7 @@ fn keys(requests: &[Request]) -> Vec<&str> {
 fn the_json_of_log_groups_is_stable() {
     let groups = r#"{"groups": [{"id": 0, "leader": "log-2", "voters": ["log-1", "log-2", "log-3"], "committed": 0, "shards": 2}]}"#;
     let server = Scripted::start(move |_, _| ok(groups));
-    let ran = server.run(&["log", "show", "--output", "json"]);
+    let ran = server.run("log show --output json");
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
     assert_eq!(ran.out, groups.replace(": ", ":").replace(", ", ",") + "\n");
     let requests = server.requests();
@@ -78,7 +83,7 @@ fn a_change_is_retried_with_the_same_key() {
             1 => Answer::Later(429, 0),
             _ => Answer::Json(201, TENANT.to_owned()),
         });
-        let ran = server.run(&["tenant", "create", "demo"]);
+        let ran = server.run("tenant create demo");
         assert_eq!(ran.code, Some(0), "{ran:?}");
         assert_eq!(
             ran.out,
@@ -104,7 +109,7 @@ fn a_key_whose_token_was_lost_is_shown_and_the_command_fails() {
         0 => Answer::Nothing,
         _ => Answer::Json(201, KEY.to_owned()),
     });
-    let ran = server.run(&["api-key", "create", "ci", "--role", "viewer", "--tenant", "demo"]);
+    let ran = server.run("api-key create ci --role viewer --tenant demo");
     assert_eq!(ran.code, Some(1), "{ran:?}");
     assert!(ran.out.contains("\nkey_1  ci "), "{ran:?}");
     let hint = "hint: revoke it, then create another: tenure api-key revoke key_1 --tenant demo\n";
@@ -115,7 +120,7 @@ fn a_key_whose_token_was_lost_is_shown_and_the_command_fails() {
 fn two_changes_have_two_keys() {
     let server = Scripted::start(|_, _| Answer::Json(201, TENANT.to_owned()));
     for _ in 0..2 {
-        assert_eq!(server.run(&["tenant", "create", "demo"]).code, Some(0));
+        assert_eq!(server.run("tenant create demo").code, Some(0));
     }
     let requests = server.requests();
     let keys = keys(&requests);
@@ -125,16 +130,15 @@ fn two_changes_have_two_keys() {
 #[test]
 fn a_deletion_is_sent_once_and_its_outcome_may_be_unknown() {
     let server = Scripted::start(|_, _| Answer::Nothing);
-    let ran = server.run(&["tenant", "delete", "demo", "--yes"]);
-    assert_eq!(ran.code, Some(1));
-    assert!(ran.err.contains("the outcome is unknown"), "{ran:?}");
+    let ran = server.run("tenant delete demo --yes");
+    ran.assert_error(1, "the outcome is unknown");
     assert_eq!(server.lines(), ["DELETE /v1/tenants/demo"]);
 }
 
 #[test]
 fn an_unavailable_server_gets_three_requests() {
     let server = Scripted::start(|_, _| Answer::Later(503, 0));
-    let ran = server.run(&["tenant", "list"]);
+    let ran = server.run("tenant list");
     assert_eq!(ran.code, Some(1));
     assert_eq!(server.lines(), ["GET /v1/tenants?page_size=500"; 3]);
 }
@@ -152,12 +156,12 @@ fn the_exit_code_depends_on_the_status() {
         (500, 1),
     ] {
         let server = Scripted::start(move |_, _| Answer::Json(status, problem(status, "a-code")));
-        let ran = server.run(&["tenant", "show", "demo"]);
+        let ran = server.run("tenant show demo");
         assert_eq!(ran.code, Some(code), "{status}: {ran:?}");
         assert!(ran.err.starts_with("error: it is so\nrequest: 7f\nhint: "), "{ran:?}");
         assert_eq!(ran.out, "");
 
-        let ran = server.run(&["tenant", "show", "demo", "--output", "json"]);
+        let ran = server.run("tenant show demo --output json");
         assert_eq!((ran.code, ran.out.as_str()), (Some(code), ""));
         assert_eq!(ran.err, problem(status, "a-code") + "\n");
     }
@@ -171,7 +175,7 @@ fn all_pages_of_a_list_are_read() {
     };
     let (first, last) = (page("one", r#","next_page_token":"a/b""#), page("two", ""));
     let server = Scripted::start(move |_, before| ok(if before == 0 { first.clone() } else { last.clone() }));
-    let ran = server.run(&["tenant", "list", "--output", "json"]);
+    let ran = server.run("tenant list --output json");
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let list: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
     let names: Vec<_> = list["items"]
@@ -189,20 +193,9 @@ fn all_pages_of_a_list_are_read() {
 fn an_untrusted_server_receives_no_request() {
     let server = Scripted::start(|_, _| ok(TENANT));
     let other = Scripted::start(|_, _| ok(TENANT));
-    let ran = CommandOutput::of(
-        server
-            .tenure(&["tenant", "list"])
-            .env("TENURE_CA", other.ca())
-            .output()
-            .unwrap(),
-    );
-    assert_eq!(ran.code, Some(1));
-    assert!(ran.err.contains("invalid peer certificate"), "{ran:?}");
-    assert!(
-        ran.err
-            .contains("\nhint: check that the CA is that of this control plane"),
-        "{ran:?}"
-    );
+    let ran = CommandOutput::of_command(server.tenure("tenant list").env("TENURE_CA", other.ca()));
+    ran.assert_error(1, "invalid peer certificate");
+    ran.assert_error(1, "\nhint: check that the CA is that of this control plane");
     assert!(server.requests().is_empty(), "it received a request");
 }
 
@@ -226,9 +219,8 @@ fn a_foreign_response_is_shown_and_no_redirect_is_followed() {
         ("SSH-2.0-OpenSSH_9.2\r\n\r\n", "does not speak HTTP"),
     ] {
         let server = Scripted::start(move |_, _| Answer::Raw(raw));
-        let ran = server.run(&["tenant", "show", "demo"]);
-        assert_eq!(ran.code, Some(1), "{ran:?}");
-        assert!(ran.err.contains(message), "{ran:?}");
+        let ran = server.run("tenant show demo");
+        ran.assert_error(1, message);
         assert_eq!(server.requests().len(), 1);
     }
     assert!(elsewhere.requests().is_empty(), "the redirect was followed");
@@ -236,13 +228,9 @@ fn a_foreign_response_is_shown_and_no_redirect_is_followed() {
 
 #[test]
 fn after_a_wait_a_failed_operation_is_exit_code_1() {
-    let end = operation(
-        "FAILED",
-        r#","error":{"code":"superseded","detail":"the cluster was deleted"}"#,
-    );
-    let server = with_cluster(end);
-    let line = ["cluster", "create", "shop", "--tenant", "demo", "--wait"];
-    let ran = server.run(&line);
+    let server = with_cluster(failed_operation("the cluster was deleted"));
+    let line = "cluster create shop --tenant demo --wait";
+    let ran = server.run(line);
     assert_eq!(ran.code, Some(1), "{ran:?}");
     assert_eq!(
         ran.err,
@@ -252,29 +240,20 @@ fn after_a_wait_a_failed_operation_is_exit_code_1() {
     );
     assert!(ran.out.starts_with("url       rediss://default:"), "{ran:?}");
 
-    let ran = server.run(&[&line[..], &["--output", "json"]].concat());
+    let ran = server.run(&format!("{line} --output json"));
     assert_eq!(ran.code, Some(1), "{ran:?}");
     let made: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
     assert_eq!(made["operation"]["state"], "FAILED");
     assert_eq!(made["password"].as_str().unwrap().len(), 32);
-    let ran = server.run(&["operation", "wait", "op_1"]);
+    let ran = server.run("operation wait op_1");
     assert_eq!(ran.code, Some(1), "{ran:?}");
 }
 
 #[test]
 fn a_timeout_is_exit_code_6_and_the_password_is_not_lost() {
     let server = with_cluster(operation("RUNNING", ""));
-    let line = [
-        "cluster",
-        "create",
-        "shop",
-        "--tenant",
-        "demo",
-        "--wait",
-        "--timeout",
-        "300ms",
-    ];
-    let ran = server.run(&[&line[..], &["--output", "json"]].concat());
+    let line = "cluster create shop --tenant demo --wait --timeout 300ms";
+    let ran = server.run(&format!("{line} --output json"));
     assert_eq!(ran.code, Some(6), "{ran:?}");
     assert!(
         ran.err
@@ -300,20 +279,9 @@ fn sent_password(server: &Scripted) -> String {
 #[test]
 fn the_password_is_printed_before_the_wait() {
     let server = with_cluster(operation("RUNNING", ""));
-    let line = [
-        "cluster",
-        "create",
-        "shop",
-        "--tenant",
-        "demo",
-        "--wait",
-        "--timeout",
-        "20s",
-        "--output",
-        "json",
-    ];
+    let line = "cluster create shop --tenant demo --wait --timeout 20s --output json";
     let mut child = server
-        .tenure(&line)
+        .tenure(line)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
@@ -332,7 +300,7 @@ fn the_password_is_printed_before_the_wait() {
 
 #[test]
 fn a_generated_password_is_printed_if_the_outcome_is_unknown() {
-    let line = ["cluster", "create", "shop", "--tenant", "demo", "--wait"];
+    let line = "cluster create shop --tenant demo --wait";
     let cases: [fn(usize) -> Answer; 5] = [
         |_| Answer::Nothing,
         |_| Answer::Raw("HTTP/1.1 202 OK\r\nContent-Length: 6\r\n\r\n<html>"),
@@ -347,7 +315,7 @@ fn a_generated_password_is_printed_if_the_outcome_is_unknown() {
     for (case, answer) in cases.into_iter().enumerate() {
         for output in ["table", "json"] {
             let server = Scripted::start(move |_, before| answer(before));
-            let ran = server.run(&[&line[..], &["--output", output]].concat());
+            let ran = server.run(&format!("{line} --output {output}"));
             assert!(matches!(ran.code, Some(1 | 5)), "case {case}: {ran:?}");
             let password = sent_password(&server);
             let expected = format!("in case the cluster was created: the password of its user default is {password}\n");
@@ -361,27 +329,27 @@ fn a_generated_password_is_printed_if_the_outcome_is_unknown() {
 fn a_password_is_not_printed_if_it_is_useless_or_known() {
     for status in [400, 401, 403, 404, 409, 422, 429, 507] {
         let server = Scripted::start(move |_, _| Answer::Json(status, problem(status, "a-code")));
-        let ran = server.run(&["cluster", "create", "shop", "--tenant", "demo"]);
+        let ran = server.run("cluster create shop --tenant demo");
         let password = sent_password(&server);
         assert!(!(ran.err + &ran.out).contains(&password), "{status}");
     }
     let server = Scripted::start(|_, _| Answer::Nothing);
-    let ran = server.run(&["cluster", "create", "shop", "--tenant", "demo", "--dry-run"]);
+    let ran = server.run("cluster create shop --tenant demo --dry-run");
     assert!(!(ran.err + &ran.out).contains(&sent_password(&server)), "of a dry run");
     let file = server.folder().join("password");
     fs::write(&file, "0123456789abcdef\n").unwrap();
-    let of_file = ["--password-file", file.to_str().unwrap()];
-    let ran = server.run(&[&["cluster", "create", "shop", "--tenant", "demo"][..], &of_file].concat());
+    let file = file.display();
+    let ran = server.run(&format!("cluster create shop --tenant demo --password-file {file}"));
     assert!(!(ran.err + &ran.out).contains("0123456789abcdef"), "of a file");
 }
 
 #[test]
 fn a_password_that_cannot_be_printed_is_in_the_error() {
-    for more in [&[][..], &["--wait"], &["--output", "json"]] {
+    for more in ["", " --wait", " --output json"] {
         let server = with_cluster(operation("SUCCEEDED", ""));
-        let line = [&["cluster", "create", "shop", "--tenant", "demo"][..], more].concat();
+        let line = format!("cluster create shop --tenant demo{more}");
         let full = fs::File::options().write(true).open("/dev/full").unwrap();
-        let ran = CommandOutput::of(server.tenure(&line).stdout(full).output().unwrap());
+        let ran = CommandOutput::of_command(server.tenure(&line).stdout(full));
         assert_eq!(ran.code, Some(1), "{ran:?}");
         let expected = format!("\npassword of the user default: {}\n", sent_password(&server));
         assert!(ran.err.contains(&expected), "{ran:?}");
@@ -393,27 +361,11 @@ fn after_a_wait_the_current_state_is_shown() {
     let server = with_cluster(operation("SUCCEEDED", ""));
     let password = server.folder().join("password");
     fs::write(&password, "0123456789abcdef\n").unwrap();
-    let password = password.to_str().unwrap();
-    let line = [
-        "cluster",
-        "create",
-        "shop",
-        "--tenant",
-        "demo",
-        "--shards",
-        "2",
-        "--replicas",
-        "0",
-        "--memory",
-        "1GiB",
-        "--eviction-policy",
-        "allkeys-lru",
-        "--no-tls",
-        "--password-file",
-        password,
-        "--wait",
-    ];
-    let ran = server.run(&line);
+    let password = password.display();
+    let flags = "--shards 2 --replicas 0 --memory 1GiB --eviction-policy allkeys-lru --no-tls --wait";
+    let ran = server.run(&format!(
+        "cluster create shop --tenant demo {flags} --password-file {password}"
+    ));
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert!(
         ran.out
@@ -443,8 +395,8 @@ fn a_wait_survives_a_control_plane_that_is_briefly_unavailable() {
             _ => ok(operation("SUCCEEDED", "")),
         }
     });
-    let line = ["cluster", "delete", "shop", "--tenant", "demo", "--yes", "--wait"];
-    let ran = server.run(&line);
+    let line = "cluster delete shop --tenant demo --yes --wait";
+    let ran = server.run(line);
     assert_eq!(
         (ran.code, ran.out.as_str()),
         (Some(0), "cluster demo/shop is deleted\n")
@@ -467,7 +419,7 @@ fn a_failover_needs_a_shard_only_if_there_are_several() {
             line if line.ends_with("/clusters/shop/shards/0001/failover") => Answer::Json(202, change("RUNNING")),
             line => Answer::Json(500, format!("not expected: {line}")),
         });
-        let ran = server.run(&["cluster", "failover", "shop", "--tenant", "demo"]);
+        let ran = server.run("cluster failover shop --tenant demo");
         assert_eq!(ran.code, Some(code), "{ran:?}");
         assert_eq!(ran.err.contains("choose one with --shard"), shards == 2, "{ran:?}");
     }
@@ -475,18 +427,13 @@ fn a_failover_needs_a_shard_only_if_there_are_several() {
 
 #[test]
 fn an_operation_has_its_outcome_even_if_the_cluster_cannot_be_shown() {
-    let failover = [
-        "cluster", "failover", "shop", "--shard", "0001", "--tenant", "demo", "--wait",
-    ];
-    let create = ["cluster", "create", "shop", "--tenant", "demo", "--wait"];
+    let failover = "cluster failover shop --shard 0001 --tenant demo --wait";
+    let create = "cluster create shop --tenant demo --wait";
     let shards = SHARDS.trim_start_matches(r#"{"items":"#).trim_end_matches('}');
     let with_shards = change("RUNNING").replace(r#""shards":[]"#, &format!(r#""shards":{shards}"#));
-    let failed = operation(
-        "FAILED",
-        r#","error":{"code":"superseded","detail":"no replica is left"}"#,
-    );
+    let failed = failed_operation("no replica is left");
     for (end, state, code) in [(operation("SUCCEEDED", ""), "SUCCEEDED", 0), (failed, "FAILED", 1)] {
-        for line in [&failover[..], &create] {
+        for line in [failover, create] {
             let (end, with_shards) = (end.clone(), with_shards.clone());
             let server = Scripted::start(move |request, _| match request.line.as_str() {
                 line if line.starts_with("POST ") => Answer::Json(202, with_shards.clone()),
@@ -494,12 +441,7 @@ fn an_operation_has_its_outcome_even_if_the_cluster_cannot_be_shown() {
                 _ => Answer::Json(500, problem(500, "internal")),
             });
             let ran = server.run(line);
-            assert_eq!(ran.code, Some(code), "{ran:?}");
-            assert!(
-                ran.err
-                    .contains("could not read the current state of demo/shop: it is so\n"),
-                "{ran:?}"
-            );
+            ran.assert_error(code, "could not read the current state of demo/shop: it is so\n");
             assert_eq!(
                 ran.err.contains("failed: no replica is left (superseded)"),
                 code == 1,
@@ -510,7 +452,7 @@ fn an_operation_has_its_outcome_even_if_the_cluster_cannot_be_shown() {
                 "what may be out of date was shown: {ran:?}"
             );
 
-            let ran = server.run(&[line, &["--output", "json"]].concat());
+            let ran = server.run(&format!("{line} --output json"));
             assert_eq!(ran.code, Some(code), "{ran:?}");
             let shown: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
             assert_eq!(shown["operation"]["state"], state);
@@ -521,10 +463,7 @@ fn an_operation_has_its_outcome_even_if_the_cluster_cannot_be_shown() {
 
 #[test]
 fn a_failed_operation_is_reported_even_if_stdout_fails() {
-    let failed = operation(
-        "FAILED",
-        r#","error":{"code":"superseded","detail":"no replica is left"}"#,
-    );
+    let failed = failed_operation("no replica is left");
     let server = Scripted::start(move |request, _| match request.line.as_str() {
         line if line.starts_with("GET /v1/operations/op_1") => ok(failed.clone()),
         line if line.contains("/shards?") => ok(SHARDS),
@@ -537,11 +476,9 @@ fn a_failed_operation_is_reported_even_if_stdout_fails() {
         "cluster delete shop --tenant demo --yes --wait",
         "operation wait op_1",
     ] {
-        let line: Vec<_> = line.split(' ').collect();
         let full = fs::File::options().write(true).open("/dev/full").unwrap();
-        let ran = CommandOutput::of(server.tenure(&line).stdout(full).output().unwrap());
-        assert_eq!(ran.code, Some(1), "{ran:?}");
-        assert!(ran.err.contains("failed: no replica is left (superseded)"), "{ran:?}");
+        let ran = CommandOutput::of_command(server.tenure(line).stdout(full));
+        ran.assert_error(1, "failed: no replica is left (superseded)");
     }
 }
 
@@ -575,7 +512,7 @@ fn the_default_tenant_is_that_of_the_key_or_the_only_one() {
             "GET /v1/tenants?page_size=20" => ok(tenants.clone()),
             _ => ok(r#"{"items":[]}"#),
         });
-        let ran = server.run(&["cluster", "list"]);
+        let ran = server.run("cluster list");
         assert_eq!(ran.code, Some(code), "{ran:?}");
         assert_eq!(server.lines().last().unwrap(), last);
     }
@@ -584,16 +521,13 @@ fn the_default_tenant_is_that_of_the_key_or_the_only_one() {
 #[test]
 fn a_deletion_needs_a_terminal_or_yes() {
     let server = Scripted::start(|_, _| Answer::Json(202, change("RUNNING")));
-    for line in [
-        &["cluster", "delete", "shop", "--tenant", "demo"][..],
-        &["tenant", "delete", "demo"],
-    ] {
+    for line in ["cluster delete shop --tenant demo", "tenant delete demo"] {
         let ran = server.run(line);
         assert_eq!(ran.code, Some(2), "{ran:?}");
         assert!(ran.err.ends_with("\nhint: add --yes to confirm\n"), "{ran:?}");
     }
     assert!(server.requests().is_empty());
-    let ran = server.run(&["cluster", "delete", "shop", "--tenant", "demo", "--yes"]);
+    let ran = server.run("cluster delete shop --tenant demo --yes");
     assert_eq!(
         (ran.code, ran.out.as_str()),
         (Some(0), "cluster demo/shop is CREATING\n")
@@ -612,15 +546,9 @@ fn connect_passes_the_password_only_in_the_environment() {
     )
     .unwrap();
     fs::set_permissions(&client, fs::Permissions::from_mode(0o755)).unwrap();
-    let line = ["cluster", "connect", "shop", "--tenant", "demo", "--", "GET", "--key"];
-    let mut command = server.tenure(&line);
-    let ran = CommandOutput::of(
-        command
-            .env("PATH", &bin)
-            .env("TENURE_PASSWORD", "a secret")
-            .output()
-            .unwrap(),
-    );
+    let line = "cluster connect shop --tenant demo -- GET --key";
+    let mut command = server.tenure(line);
+    let ran = CommandOutput::of_command(command.env("PATH", &bin).env("TENURE_PASSWORD", "a secret"));
     assert_eq!(ran.code, Some(9), "{ran:?}");
     let ca = server.folder().join(".cache/tenure/clu_1.pem");
     assert_eq!(
@@ -632,18 +560,14 @@ fn connect_passes_the_password_only_in_the_environment() {
     );
     assert_eq!(fs::read_to_string(ca).unwrap(), "PEM of the authority");
 
-    let ran = CommandOutput::of(server.tenure(&line).env("PATH", &bin).output().unwrap());
-    assert_eq!(ran.code, Some(2), "{ran:?}");
-    assert!(
-        ran.err.contains("hint: set --password-file FILE or TENURE_PASSWORD"),
-        "{ran:?}"
-    );
+    let ran = CommandOutput::of_command(server.tenure(line).env("PATH", &bin));
+    ran.assert_error(2, "hint: set --password-file FILE or TENURE_PASSWORD");
 }
 
 #[test]
 fn the_ca_of_a_cluster_can_be_written_to_a_file() {
     let server = with_cluster(String::new());
-    let ran = server.run(&["cluster", "ca", "shop", "--tenant", "demo"]);
+    let ran = server.run("cluster ca shop --tenant demo");
     assert_eq!((ran.code, &*ran.out), (Some(0), "PEM of the authority"), "{ran:?}");
 }
 
@@ -659,11 +583,11 @@ fn the_context_file_is_enough() {
     );
     fs::write(&context, text).unwrap();
     let list = || {
-        let mut command = server.tenure(&["tenant", "list"]);
+        let mut command = server.tenure("tenant list");
         for name in ["TENURE_API", "TENURE_TOKEN", "TENURE_CA"] {
             command.env_remove(name);
         }
-        CommandOutput::of(command.output().unwrap())
+        CommandOutput::of_command(&mut command)
     };
     fs::set_permissions(&context, fs::Permissions::from_mode(0o644)).unwrap();
     let ran = list();
@@ -689,9 +613,8 @@ fn the_context_file_is_enough() {
 fn plain_http_is_refused_on_loopback_too() {
     let server = Scripted::start(|_, _| ok(TENANT));
     let url = server.url().replace("https", "http");
-    let ran = server.run(&["tenant", "list", "--api", &url]);
-    assert_eq!(ran.code, Some(2), "{ran:?}");
-    assert!(ran.err.contains("plain HTTP would expose the token"), "{ran:?}");
+    let ran = server.run(&format!("tenant list --api {url}"));
+    ran.assert_error(2, "plain HTTP would expose the token");
 }
 
 #[test]
@@ -699,13 +622,7 @@ fn a_closed_stdout_is_no_error() {
     let server = Scripted::start(|_, _| ok(TENANT));
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let ran = CommandOutput::of(
-        server
-            .tenure(&["tenant", "show", "demo"])
-            .stdout(writer)
-            .output()
-            .unwrap(),
-    );
+    let ran = CommandOutput::of_command(server.tenure("tenant show demo").stdout(writer));
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
 }
 
@@ -717,8 +634,8 @@ fn a_text_module_is_assembled_before_it_is_pushed() {
     let file = server.folder().join("ratelimit.wat");
     fs::write(&file, "(module)").unwrap();
     let file = file.to_str().unwrap();
-    for flags in [&[][..], &["--dry-run"]] {
-        let ran = server.run(&[&["plugin", "push", file, "--tenant", "demo"], flags].concat());
+    for flags in ["", " --dry-run"] {
+        let ran = server.run(&format!("plugin push {file} --tenant demo{flags}"));
         assert_eq!(ran.code, Some(0), "{ran:?}");
         assert!(ran.out.starts_with("plugin    demo/ratelimit@1.0.0\n"), "{ran:?}");
         assert_eq!(ran.err.contains("nothing was stored"), !flags.is_empty(), "{ran:?}");
@@ -750,7 +667,7 @@ fn the_newest_version_is_attached_by_default_and_printed() {
         line if line.contains("name=none&") || line.contains("built_in=true") => ok(r#"{"items":[]}"#),
         _ => ok(list.clone()),
     });
-    let attach = |plugin: &str| server.run(&["plugin", "attach", "shop", plugin, "--tenant", "demo"]);
+    let attach = |plugin: &str| server.run(&format!("plugin attach shop {plugin} --tenant demo"));
     let ran = attach("ratelimit");
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert_eq!(
@@ -781,7 +698,7 @@ fn the_end_of_detaching_a_plugin_can_be_waited_for() {
         "GET /v1/tenants/demo/clusters/shop" => ok(CLUSTER),
         _ => ok(end.clone()),
     });
-    let ran = server.run(&["plugin", "detach", "shop", "ratelimit", "--tenant", "demo", "--wait"]);
+    let ran = server.run("plugin detach shop ratelimit --tenant demo --wait");
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert_eq!(ran.out, "cluster demo/shop runs no plugins\n");
 }

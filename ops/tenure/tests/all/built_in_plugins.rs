@@ -35,7 +35,7 @@ async fn redis_py_uses_bloom_filters_that_keep_their_error_rate() {
     let names = Vec::from_iter(built_in.iter().map(|plugin| plugin.name.as_str()));
     assert_eq!(names, ["bloom", "lock", "throttle"]);
     let shop = plane.create_standalone("shop", 0);
-    plane.shell.succeeds(&["plugin", "attach", "shop", "bloom", "--wait"]);
+    plane.tenure("plugin attach shop bloom --wait");
     let python = libraries.0.join("venv/bin/python");
     let mut script = libraries.command(&python, "bloom.py", &shop.stable_url, plane.control.authority());
     assert!(script.status().await.unwrap().success());
@@ -170,16 +170,13 @@ async fn ask<T: redis::FromRedisValue>(cluster: &Cluster, line: &str) -> Option<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn tokens_grow_through_kills_of_primaries_eviction_flushall_and_a_fork() {
-    let shape = Shape {
-        snapshot_after_bytes: Some(1 << 20),
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_snapshots_after(1 << 20);
     let mut plane = Plane::start("lock", shape).await;
     let flags = ["--replicas", "1", "--memory", "1MiB", "--eviction", "allkeys-lru"];
     let shop = plane
         .shell
         .create("shop", &[&["--mode", "standalone"], &flags[..]].concat());
-    plane.shell.succeeds(&["plugin", "attach", "shop", "lock", "--wait"]);
+    plane.tenure("plugin attach shop lock --wait");
     let mut tokens = Vec::<u64>::new();
     let mut acquire = async |cluster: &Cluster, millis: u32| {
         let line = format!("LOCK.ACQUIRE job {millis} HOLDER {}", tokens.len());

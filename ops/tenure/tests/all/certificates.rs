@@ -61,8 +61,8 @@ async fn renew_and_rotate_under_load(name: &'static str, certificate_seconds: u6
         ..Shape::default()
     };
     let mut plane = Plane::start(name, shape).await;
-    let old = plane.shell.succeeds(&["ca", "show"]);
-    plane.shell.succeeds(&["ca", "prepare"]);
+    let old = plane.tenure("ca show");
+    plane.tenure("ca prepare");
     let mut shop = plane.create("shop", 1);
     let mut open = shop.connection_to(shop.addresses[0]).await.unwrap();
     let load = Load::start(&shop).await;
@@ -81,7 +81,7 @@ async fn renew_and_rotate_under_load(name: &'static str, certificate_seconds: u6
     plane.data.restart(primary).await.unwrap();
     load.wait_for_writes(20).await;
     load.check(name).await;
-    shop.ca_pem = plane.shell.succeeds(&["ca", "show"]);
+    shop.ca_pem = plane.tenure("ca show");
     write_keys(&shop.client().await, 0..1).await;
     shop.ca_pem = old;
     let refused = shop.connection_to(shop.addresses[0]).await.unwrap_err().to_string();
@@ -110,14 +110,7 @@ pub(crate) async fn join(plane: &mut Plane, node: NodeId, token: &str) -> Result
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_node_joins_only_with_a_valid_token_and_ends_when_it_is_revoked() {
     let (first, second) = (NodeId::new(1), NodeId::new(2));
-    let mut plane = Plane::without_data_nodes(
-        "join",
-        Shape {
-            data_nodes: 2,
-            ..Shape::default()
-        },
-    )
-    .await;
+    let mut plane = Plane::without_data_nodes("join", Shape::default().with_data_nodes(2)).await;
     let create = |flags: &[&str]| {
         plane
             .shell
@@ -159,7 +152,7 @@ async fn a_node_joins_only_with_a_valid_token_and_ends_when_it_is_revoked() {
     plane.data.kill(second).await.unwrap();
     join(&mut plane, second, "not needed again").await.unwrap();
 
-    plane.shell.succeeds(&["certificate", "revoke", "data-2", "--yes"]);
+    plane.tenure("certificate revoke data-2 --yes");
     until_true("the node has ended", async || {
         matches!(plane.data.process(second).unwrap().state(), State::Ended(_))
     })

@@ -9,7 +9,6 @@ use std::path::Path;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 
-use redis::aio::MultiplexedConnection;
 use redis::{AsyncCommands, cmd};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
@@ -17,9 +16,9 @@ use tokio::process::{Child, Command};
 use crate::stable_url::Libraries;
 use crate::support::control_plane::cluster::Cluster;
 use crate::support::control_plane::{Plane, Shape};
-use crate::support::wait::{until, until_true};
+use crate::support::wait::until_true;
 
-const FAILOVER: [&str; 4] = ["cluster", "failover", "shop", "--wait"];
+const FAILOVER: &str = "cluster failover shop --wait";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn libraries_keep_their_database_subscriptions_cache_and_name_across_planned_changes() {
@@ -50,14 +49,12 @@ async fn libraries_keep_their_database_subscriptions_cache_and_name_across_plann
             // The primary stays, so a library can open its next connection while it still has the old one.
             3 => {
                 for node in plane.nodes().iter().filter(|node| node.name != primary) {
-                    plane
-                        .shell
-                        .succeeds(&["node", "drain", &node.name, "--keep-replicas", "--wait"]);
+                    plane.tenure(&format!("node drain {} --keep-replicas --wait", node.name));
                     plane.shell.succeeds(&["node", "undrain", &node.name]);
                 }
             }
             4 => _ = plane.shell.succeeds(&["node", "drain", &primary, "--wait"]),
-            _ => _ = plane.shell.succeeds(&FAILOVER),
+            _ => _ = plane.tenure(FAILOVER),
         }
         check(&shop, &clients, step, "after").await;
     }
@@ -76,8 +73,8 @@ async fn ioredis_never_runs_a_transaction_whose_watch_a_planned_change_has_ended
     );
     let mut client = Client::start("ioredis", &mut command);
     client.prints("watching").await;
-    plane.shell.succeeds(&FAILOVER);
-    let mut other = connect(&shop).await;
+    plane.tenure(FAILOVER);
+    let mut other = shop.at_url().await;
     let () = other.set("guarded", "changed").await.unwrap();
     client.send(1).await;
     client.process.wait().await.unwrap();
@@ -87,7 +84,7 @@ async fn ioredis_never_runs_a_transaction_whose_watch_a_planned_change_has_ended
 
 /// Checks that the clients have the state of all steps so far.
 async fn check(shop: &Cluster, clients: &[Client], step: u8, when: &str) {
-    let (mut server, value) = (connect(shop).await, format!("{when} change {step}"));
+    let (mut server, value) = (shop.at_url().await, format!("{when} change {step}"));
     clients.iter().for_each(|client| client.lines.lock().unwrap().clear());
     for client in clients {
         client.prints(&format!("wrote as {}", client.name)).await;
@@ -128,13 +125,6 @@ async fn check(shop: &Cluster, clients: &[Client], step: u8, when: &str) {
             }
         }
     }
-}
-
-async fn connect(shop: &Cluster) -> MultiplexedConnection {
-    until("a connection", async || {
-        shop.connection_to(shop.url_address()).await.ok()
-    })
-    .await
 }
 
 /// Process of a script, which is killed when this is dropped.

@@ -12,7 +12,7 @@ use tenure_compat::{Fuzzer, Mode, Purpose, Reference, Report, Script, Target, co
 use tenure_devcluster::{Process, Profile};
 use tenure_types::ClusterMode;
 
-use crate::support::redis_server::program;
+use crate::support::redis_server::{redis_8, valkey_9};
 use crate::support::shard::Shards;
 use crate::support::wait::until_true;
 
@@ -55,13 +55,9 @@ async fn random_commands_have_the_same_replies_and_leave_the_same_data_as_in_red
 
 #[tokio::test]
 async fn random_commands_have_the_same_replies_and_leave_the_same_data_as_in_valkey() {
-    if let Some(program) = program("TENURE_VALKEY_SERVER", "valkey-server 9.1") {
+    if let Some(program) = valkey_9() {
         fuzz(Purpose::Valkey, program).await;
     }
-}
-
-fn redis_8() -> Option<PathBuf> {
-    program("TENURE_REDIS_8_SERVER", "redis-server 8.8")
 }
 
 async fn fuzz(purpose: Purpose, program: PathBuf) {
@@ -113,7 +109,7 @@ fn log_folder() -> TempDir {
 
 #[tokio::test]
 async fn info_has_every_field_that_both_redis_and_valkey_have() {
-    let (Some(redis), Some(valkey)) = (redis_8(), program("TENURE_VALKEY_SERVER", "valkey-server 9.1")) else {
+    let (Some(redis), Some(valkey)) = (redis_8(), valkey_9()) else {
         return;
     };
     let shards = Shards::start_plain(ClusterMode::Standalone).await;

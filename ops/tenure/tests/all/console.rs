@@ -1,12 +1,12 @@
 //! The console in a real Chromium, on a platform of real processes. The steps are in `tests/clients/console`.
 //! Without Chromium, a message says so; with `CI=true`, the tests fail. `TENURE_CHROMIUM` names another path than `chromium`.
 
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use crate::stable_url::Libraries;
 use crate::support::control_plane::{Plane, Shape};
+use crate::support::skip;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_cluster_is_created_used_changed_failed_over_and_restored_in_the_browser() {
@@ -44,10 +44,7 @@ async fn browse(script: &'static str) {
     let Some((libraries, chromium)) = Libraries::find().zip(chromium()) else {
         return;
     };
-    let shape = Shape {
-        snapshot_after_bytes: Some(1 << 20),
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_snapshots_after(1 << 20);
     let plane = Plane::start(script, shape).await;
     let (api, ca) = (format!("https://{}", plane.control.api()), plane.control.authority());
     let mut node = libraries.command(Path::new("node"), &format!("console/{script}.js"), &api, ca);
@@ -64,11 +61,5 @@ fn chromium() -> Option<PathBuf> {
             .find(|path| path.exists())
     };
     let found = env::var_os("TENURE_CHROMIUM").map(PathBuf::from).or_else(on_path);
-    if found.is_none() {
-        let missing = "install Chromium, or set TENURE_CHROMIUM to its path";
-        assert!(!env::var("CI").is_ok_and(|ci| ci == "true"), "{missing}");
-        // `eprintln!` would not be shown for a test that passes.
-        let _ = writeln!(io::stderr(), "not run: {missing}");
-    }
-    found
+    found.or_else(|| skip("install Chromium, or set TENURE_CHROMIUM to its path"))
 }

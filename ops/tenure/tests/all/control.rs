@@ -12,12 +12,11 @@ use tenure_proxies::{Direction, Flow};
 use tenure_types::{NodeId, NodeRole};
 use tenure_wire::control_v1::{Down, Hello, Up, up};
 
-use crate::external_clients::transport;
-use crate::stable_url::address_of;
 use crate::support::control_plane::cluster::{BATCH, Cluster, check_keys, is_closed, read_only, slot, write_keys};
 use crate::support::control_plane::command_line::CommandLine;
 use crate::support::control_plane::load::Load;
-use crate::support::control_plane::{Plane, Shape, node_of, proxy};
+use crate::support::control_plane::{Plane, Shape, address_with_role, node_of, proxy};
+use crate::support::log_client::transport;
 use crate::support::platform::Dev;
 use crate::support::wait::{TIMEOUT, until, until_true};
 
@@ -60,7 +59,7 @@ async fn a_cluster_from_the_command_line_serves_over_tls_and_its_replicas_have_a
         check_keys(&connection, (0..BATCHES).filter(|batch| slots.contains(&slot(*batch)))).await;
     }
 
-    let text = plane.shell.succeeds(&["cluster", "show", "shop"]);
+    let text = plane.tenure("cluster show shop");
     for replica in shown.shards.iter().flat_map(|shard| &shard.replicas) {
         let line = text
             .lines()
@@ -118,9 +117,7 @@ async fn a_node_restarts_with_its_stored_desired_state_without_a_control_plane()
     plane.data.restart(owner).await.unwrap();
     check_keys(&alone.client().await, 0..BATCHES).await;
     // Like a power loss of all data nodes.
-    plane.data.kill_all().await.unwrap();
-    plane.data.launch_all().unwrap();
-    plane.data.wait_all_ready().await.unwrap();
+    plane.crash_data().await;
     for cluster in [&alone, &shop] {
         check_keys(&cluster.client().await, 0..BATCHES).await;
     }
@@ -132,20 +129,12 @@ async fn a_node_restarts_with_its_stored_desired_state_without_a_control_plane()
     check_keys(&shop.client().await, 0..2 * BATCHES).await;
 }
 
-const SHORT_RESCUE: Shape = Shape {
-    log_round_trip: None,
-    ports_per_node: 6,
-    first_port: None,
-    log_nodes: 1,
-    log_groups: 1,
-    log_cap_bytes: 1 << 30,
-    data_nodes: 3,
-    rescue_after_seconds: Some(3),
-    replace_after_seconds: None,
-    certificate_seconds: None,
-    profile: Profile::Fast,
-    snapshot_after_bytes: None,
-};
+fn short_rescue() -> Shape {
+    Shape {
+        rescue_after_seconds: Some(3),
+        ..Shape::default()
+    }
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_shard_without_replicas_comes_back_with_its_node() {
@@ -168,7 +157,7 @@ async fn a_shard_without_replicas_comes_back_with_its_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_shard_without_replicas_moves_permanently_if_its_node_is_lost() {
-    let mut plane = Plane::start("rescued", SHORT_RESCUE).await;
+    let mut plane = Plane::start("rescued", short_rescue()).await;
     let mut shop = plane.create("shop", 0);
     write_keys(&shop.client().await, 0..20).await;
     let (lost, before) = plane.primary("shop").await;
@@ -176,12 +165,10 @@ async fn a_shard_without_replicas_moves_permanently_if_its_node_is_lost() {
 
     let begun = Instant::now();
     plane.data.kill(lost).await.unwrap();
-    let after = until("another node serves the shard", async || {
-        let replicas = plane.shard("shop").replicas;
-        let is_next = |replica: &Replica| replica.node != before.node && replica.role == ReplicaRole::Primary;
-        replicas.into_iter().find(is_next)
-    })
-    .await;
+    let is_next = |replica: &Replica| replica.node != before.node && replica.role == ReplicaRole::Primary;
+    let after = plane
+        .until_replica("shop", "another node serves the shard", is_next)
+        .await;
     println!("it was served again {:?} after its node died", begun.elapsed());
     assert!(
         after.why.contains(&format!("it replaced the lost {}", before.node)),
@@ -195,14 +182,11 @@ async fn a_shard_without_replicas_moves_permanently_if_its_node_is_lost() {
     assert_eq!(moved.node.as_ref(), Some(&after.node), "{moved:?}");
 
     plane.data.restart(lost).await.unwrap();
-    until_true("the old replica is removed", async || {
-        plane
-            .shard("shop")
-            .replicas
-            .iter()
-            .all(|replica| replica.node != before.node)
-    })
-    .await;
+    plane
+        .until_all_replicas("shop", "the old replica is removed", |replica| {
+            replica.node != before.node
+        })
+        .await;
     // The node has started with its last known replicas, and may report before it has retired this one.
     until_retired(&shop, old_address).await;
     assert_eq!(plane.primary("shop").await.1.node, after.node);
@@ -251,7 +235,7 @@ async fn a_deleted_cluster_is_closed_and_a_new_one_with_its_name_is_empty() {
         assert!(plane.stream(stream).await.is_some(), "{stream}");
     }
 
-    plane.shell.succeeds(&["cluster", "delete", "shop", "--yes", "--wait"]);
+    plane.tenure("cluster delete shop --yes --wait");
     assert!(shop.is_closed().await);
     assert_eq!(plane.shell.run(&["cluster", "show", "shop"]).code, Some(3));
     for stream in &old_streams {
@@ -261,12 +245,8 @@ async fn a_deleted_cluster_is_closed_and_a_new_one_with_its_name_is_empty() {
     let again = plane.shell.create("shop", &flags);
     assert!(streams().is_disjoint(&old_streams), "{old_streams:?}");
     for shard in plane.show("shop").shards {
-        let primary = shard
-            .replicas
-            .iter()
-            .find(|replica| replica.role == ReplicaRole::Primary)
-            .unwrap();
-        let mut connection = again.connection_to(primary.address.parse().unwrap()).await.unwrap();
+        let primary = address_with_role(&shard, ReplicaRole::Primary);
+        let mut connection = again.connection_to(primary).await.unwrap();
         let keys: u64 = redis::cmd("DBSIZE").query_async(&mut connection).await.unwrap();
         assert_eq!(keys, 0, "{shard:?}");
     }
@@ -284,7 +264,7 @@ async fn a_node_whose_certificate_is_for_another_node_is_refused() {
     let first = NodeId::new(1);
     plane.data.restart(first).await.unwrap();
     until_true("its key is stored", async || {
-        plane.shell.succeeds(&["certificate", "list"]).contains("data-1")
+        plane.tenure("certificate list").contains("data-1")
     })
     .await;
     for (name, is_handled) in [
@@ -323,8 +303,7 @@ async fn clusters_come_back_with_their_data_after_a_crash_of_everything() {
     const BATCHES: usize = 20;
     let mut dev = Dev::start(&["--log-nodes", "1"]).await;
     let api = dev.contract()["api"].clone();
-    let text = |name: &str| api[name].as_str().unwrap().to_owned();
-    let shell = CommandLine::new(text("url"), text("token"), text("ca").as_ref(), &dev.folder());
+    let shell = dev.shell();
     let shop = shell.create("shop", &["--shards", "2"]);
     write_keys(&shop.client().await, 0..BATCHES).await;
     let shown = |shell: &CommandLine| -> ClusterChange { shell.json(&["cluster", "show", "shop"]) };
@@ -472,8 +451,7 @@ async fn a_node_that_only_the_control_plane_cannot_reach_keeps_its_shards() {
     };
     let mut plane = Plane::without_data_nodes("unheard", shape).await;
     let proxies = plane.proxies().await;
-    plane.data.launch_all().unwrap();
-    plane.data.wait_all_ready().await.unwrap();
+    plane.start_data().await;
     let alone = plane.create("alone", 0);
     let load = Load::start(&alone).await;
     let (owner, _) = plane.primary("alone").await;
@@ -498,13 +476,10 @@ async fn a_node_that_only_the_control_plane_cannot_reach_keeps_its_shards() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn partitions_between_control_plane_log_and_snapshotter_fail_no_write() {
-    let shape = Shape {
-        // So that no lease expires because this machine is busy.
-        profile: Profile::Conservative,
-        snapshot_after_bytes: Some(64 << 10),
-        data_nodes: 2,
-        ..Shape::default()
-    };
+    let shape = Shape::default()
+        .with_long_leases()
+        .with_snapshots_after(64 << 10)
+        .with_data_nodes(2);
     let mut plane = Plane::without_data_nodes("partitions", shape).await;
     let (control, snapshotter) = (&plane.control, plane.snapshot.as_ref().unwrap());
     let log = plane.log.address(NodeId::new(1)).unwrap();
@@ -513,7 +488,7 @@ async fn partitions_between_control_plane_log_and_snapshotter_fail_no_write() {
         proxy(snapshotter, snapshotter.id(), log).await,
         proxy(snapshotter, snapshotter.id(), control.nodes_port()).await,
     ];
-    crash_of_control(&mut plane).await;
+    plane.crash_control().await;
     plane.start_nodes().await;
     let shop = plane.create("shop", 1);
     let load = Load::start(&shop).await;
@@ -532,7 +507,7 @@ async fn partitions_between_control_plane_log_and_snapshotter_fail_no_write() {
         .await;
         link.heal();
     }
-    plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    plane.tenure("snapshot create shop --wait");
     plane.create("later", 1);
     assert!(!plane.has_moved_replicas());
     load.check("partitions").await;
@@ -560,7 +535,7 @@ async fn a_shard_without_live_replicas_is_rescued_even_if_most_nodes_are_lost() 
 async fn operations_continue_after_a_crash_of_the_control_plane() {
     let mut plane = Plane::start("goes_on", Shape::default()).await;
     let mut shop = plane.create("shop", 1);
-    shop.addresses.push(address_of(&shop.stable_url));
+    shop.addresses.push(shop.url_address());
     let load = Load::start(&shop).await;
     let begin = |plane: &Plane, line: &[&str]| -> String {
         let change: ClusterChange = plane.shell.json(line);
@@ -568,7 +543,7 @@ async fn operations_continue_after_a_crash_of_the_control_plane() {
     };
     for round in 0..2 {
         let later = begin(&plane, &["cluster", "create", "later"]);
-        crash_of_control(&mut plane).await;
+        plane.crash_control().await;
         plane.shell.succeeds(&["operation", "wait", &later]);
         let created = plane.show("later");
         assert_eq!(created.cluster.state, ClusterState::Active, "round {round}");
@@ -576,7 +551,7 @@ async fn operations_continue_after_a_crash_of_the_control_plane() {
         let (owner, _) = plane.primary("shop").await;
         let epoch = plane.shard("shop").epoch;
         let failover = begin(&plane, &["cluster", "failover", "shop", "--shard", "0001"]);
-        crash_of_control(&mut plane).await;
+        plane.crash_control().await;
         plane.shell.succeeds(&["operation", "wait", &failover]);
         assert_ne!(plane.primary("shop").await.0, owner);
         assert_eq!(plane.shard("shop").epoch, epoch + 1);
@@ -584,15 +559,9 @@ async fn operations_continue_after_a_crash_of_the_control_plane() {
 
         let name = plane.shard("shop").owner.unwrap();
         let drain: tenure_admin::Moves = plane.shell.json(&["node", "drain", &name]);
-        until_true("the move has begun", async || {
-            plane
-                .shard("shop")
-                .replicas
-                .iter()
-                .any(|replica| replica.why.contains(&name))
-        })
-        .await;
-        crash_of_control(&mut plane).await;
+        let is_moved = |replica: &Replica| replica.why.contains(&name);
+        plane.until_replica("shop", "the move has begun", is_moved).await;
+        plane.crash_control().await;
         plane
             .shell
             .succeeds(&["operation", "wait", &drain.operation.unwrap().id]);
@@ -600,12 +569,12 @@ async fn operations_continue_after_a_crash_of_the_control_plane() {
         plane.shell.succeeds(&["node", "undrain", &name]);
 
         let update = begin(&plane, &["cluster", "update", "later", "--replicas", "2"]);
-        crash_of_control(&mut plane).await;
+        plane.crash_control().await;
         plane.shell.succeeds(&["operation", "wait", &update]);
         assert_eq!(plane.shard("later").replicas.len(), 3);
 
         let deletion = begin(&plane, &["cluster", "delete", "later", "--yes"]);
-        crash_of_control(&mut plane).await;
+        plane.crash_control().await;
         plane.shell.succeeds(&["operation", "wait", &deletion]);
         assert_eq!(plane.shell.run(&["cluster", "show", "later"]).code, Some(3));
         assert!(plane.stream(&created.shards[0].stream).await.is_none());
@@ -613,21 +582,16 @@ async fn operations_continue_after_a_crash_of_the_control_plane() {
     load.check("goes_on").await;
 }
 
-async fn crash_of_control(plane: &mut Plane) {
-    plane.kill_control().await;
-    plane.restart_control().await;
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_node_that_missed_the_deletion_of_a_cluster_does_not_serve_it() {
-    let mut plane = Plane::start("away", SHORT_RESCUE).await;
+    let mut plane = Plane::start("away", short_rescue()).await;
     let shop = plane.create("shop", 1);
     write_keys(&shop.client().await, 0..20).await;
     let mut replicas = plane.shard("shop").replicas.into_iter();
     let away = replicas.find(|replica| replica.role == ReplicaRole::Replica).unwrap();
     let (node, address) = (node_of(&away.node), away.address.parse().unwrap());
     plane.data.kill(node).await.unwrap();
-    plane.shell.succeeds(&["cluster", "delete", "shop", "--yes", "--wait"]);
+    plane.tenure("cluster delete shop --yes --wait");
 
     // Without the control plane, the node does not learn of the deletion.
     plane.kill_control().await;
@@ -669,12 +633,10 @@ async fn a_replica_on_a_lost_node_is_replaced_and_clients_learn_of_it() {
     let lost = replicas.find(|replica| node_of(&replica.node) != owner).unwrap();
 
     plane.data.kill(node_of(&lost.node)).await.unwrap();
-    let next = until("another node follows the shard", async || {
-        let replicas = plane.shard("shop").replicas;
-        let is_next = |replica: &Replica| replica.node != lost.node && replica.role == ReplicaRole::Replica;
-        replicas.into_iter().find(is_next)
-    })
-    .await;
+    let is_next = |replica: &Replica| replica.node != lost.node && replica.role == ReplicaRole::Replica;
+    let next = plane
+        .until_replica("shop", "another node follows the shard", is_next)
+        .await;
     assert_ne!(node_of(&next.node), owner);
     let connection = read_only(&shop, next.address.parse().unwrap()).await;
     check_keys(&connection, 0..20).await;
@@ -690,11 +652,11 @@ async fn a_replica_on_a_lost_node_is_replaced_and_clients_learn_of_it() {
     .await;
 
     plane.data.restart(node_of(&lost.node)).await.unwrap();
-    until_true("the old replica is removed", async || {
-        let replicas = plane.shard("shop").replicas;
-        replicas.iter().all(|replica| replica.node != lost.node)
-    })
-    .await;
+    plane
+        .until_all_replicas("shop", "the old replica is removed", |replica| {
+            replica.node != lost.node
+        })
+        .await;
     let old_address = lost.address.parse().unwrap();
     until_retired(&shop, old_address).await;
     assert_eq!(plane.shard("shop").epoch, epoch);
@@ -713,7 +675,7 @@ async fn a_port_in_use_is_reported_and_the_node_continues_when_it_is_free() {
         .collect();
 
     // With a replica on every node.
-    plane.shell.succeeds(&["cluster", "create", "shop", "--replicas", "2"]);
+    plane.tenure("cluster create shop --replicas 2");
     let operation = plane.show("shop").cluster.operation.unwrap();
     let (address, problem) = until("the node reports its problem", async || {
         let mut replicas = plane.shard("shop").replicas.into_iter();
@@ -794,37 +756,21 @@ async fn during_an_upgrade_a_shard_prefers_old_nodes_and_an_outdated_one_reports
         outdated.is_some_and(|replica| replica.node == name && replica.problem.is_some())
     })
     .await;
-    let platform = plane.shell.for_platform();
     until_true("an event names it", async || {
-        let events: tenure_admin::List<tenure_admin::Event> = platform.json(&["event", "list"]);
-        events
-            .items
-            .into_iter()
-            .any(|event| event.kind == "node-outdated" && event.node.as_ref() == Some(&name))
+        let mut events = plane.platform_events().into_iter();
+        events.any(|event| event.kind == "node-outdated" && event.node.as_ref() == Some(&name))
     })
     .await;
     // The outdated node does not prevent a failover to the other newer one.
     let (owner, _) = plane.primary_after("shop", third).await;
     let next = if owner == first { second } else { first };
     let to = plane.data.name(next);
-    let failover = [
-        "cluster",
-        "failover",
-        "shop",
-        "--shard",
-        "0001",
-        "--to",
-        to.as_str(),
-        "--wait",
-    ];
-    let _: ClusterChange = plane.shell.json(&failover);
+    let failover = format!("cluster failover shop --shard 0001 --to {to} --wait");
+    let _: ClusterChange = plane.shell.json(&Vec::from_iter(failover.split(' ')));
     assert_eq!(plane.primary("shop").await.0, next);
     upgrade(&mut plane, third).await;
-    until_true("it follows", async || {
-        let mut replicas = plane.shard("shop").replicas.into_iter();
-        replicas.any(|replica| replica.node == name && replica.role == ReplicaRole::Replica)
-    })
-    .await;
+    let follows = |replica: &Replica| replica.node == name && replica.role == ReplicaRole::Replica;
+    plane.until_replica("shop", "it follows", follows).await;
     load.check("upgraded").await;
 }
 

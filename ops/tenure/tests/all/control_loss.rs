@@ -12,9 +12,10 @@ use tenure_devcluster::{Fleet, Port, Process, Profile};
 
 use crate::certificates::{DAY, reissue};
 use crate::support::control_plane::cluster::{check_keys, write_keys};
-use crate::support::control_plane::command_line::{CommandLine, CommandOutput};
+use crate::support::control_plane::command_line::CommandOutput;
 use crate::support::control_plane::load::Load;
 use crate::support::control_plane::{Plane, Shape, edit_config};
+use crate::support::server;
 use crate::support::wait::{TIMEOUT, until, until_true};
 
 /// Another machine for a control plane, with nothing but a configuration.
@@ -57,34 +58,13 @@ impl Machine {
         Self { folder, api, nodes }
     }
 
-    fn command(&self, what: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tenure"));
-        command
-            .args(["server", what, "--config"])
-            .arg(self.folder.join("config.toml"));
-        command
-    }
-
     fn recover(&self, key: &Path, flags: &[&str]) -> CommandOutput {
-        CommandOutput::of(
-            self.command("recover")
-                .arg("--recovery-key")
-                .arg(key)
-                .args(flags)
-                .output()
-                .unwrap(),
-        )
+        let mut recover = server::command("recover", &self.folder);
+        CommandOutput::of_command(recover.arg("--recovery-key").arg(key).args(flags))
     }
 
     async fn start(&self) -> Process {
-        let mut command = self.command("control");
-        command.arg(format!("--die-with-parent={}", std::process::id()));
-        let process = Process::start(
-            &self.nodes.address().to_string(),
-            command,
-            &self.folder.join("output.log"),
-        )
-        .unwrap();
+        let process = server::start(&self.nodes.address().to_string(), "control", &self.folder);
         process.wait_ready(TIMEOUT).await.unwrap();
         process
     }
@@ -107,23 +87,16 @@ async fn backed_up(machine: &Machine, key: &Path, content: &str) {
 }
 
 /// Waits for an event, and returns all.
-async fn events_until(shell: &CommandLine, kind: &str) -> Vec<Event> {
+async fn events_until(plane: &Plane, kind: &str) -> Vec<Event> {
     until(kind, async || {
-        let events: List<Event> = shell.for_platform().json(&["event", "list"]);
-        events
-            .items
-            .iter()
-            .any(|event| event.kind == kind)
-            .then_some(events.items)
+        let events = plane.platform_events();
+        events.iter().any(|event| event.kind == kind).then_some(events)
     })
     .await
 }
 
 fn shape() -> Shape {
-    Shape {
-        snapshot_after_bytes: Some(4 << 20),
-        ..Shape::default()
-    }
+    Shape::default().with_snapshots_after(4 << 20)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -148,7 +121,7 @@ async fn without_a_control_plane_a_cluster_writes_five_times_the_cap_of_the_log_
         .shell
         .create("shop", &["--replicas", "0", "--restore-window", "0s"]);
     write_keys(&shop.client().await, 0..3).await;
-    plane.shell.succeeds(&["tenant", "create", "empty"]);
+    plane.tenure("tenant create empty");
     backed_up(&other, &key, "2 tenants, 1 cluster and 1 data node").await;
 
     plane.kill_control().await;
@@ -174,7 +147,7 @@ async fn without_a_control_plane_a_cluster_writes_five_times_the_cap_of_the_log_
         .await;
     }
 
-    let refused = CommandOutput::of(other.command("control").output().unwrap());
+    let refused = CommandOutput::of_command(&mut server::command("control", &other.folder));
     assert!(refused.err.contains("run tenure server recover first"), "{refused:?}");
     let wrong = key.with_extension("wrong");
     fs::write(&wrong, format!("tenure-recovery-{}", "0".repeat(64))).unwrap();
@@ -183,8 +156,8 @@ async fn without_a_control_plane_a_cluster_writes_five_times_the_cap_of_the_log_
     assert!(other.recover(&key, &[]).err.contains("is not empty"));
     let _control = other.start().await;
     plane.shell = plane.shell.with_api(other.url());
-    events_until(&plane.shell, "recovered").await;
-    plane.shell.succeeds(&["tenant", "show", "empty"]);
+    events_until(&plane, "recovered").await;
+    plane.tenure("tenant show empty");
     let copy = plane.shell.with_token(&made.token.unwrap()).fork("shop", "copy");
     check_keys(&copy.client().await, 0..3).await;
     let last: String = cmd("GET")
@@ -197,14 +170,7 @@ async fn without_a_control_plane_a_cluster_writes_five_times_the_cap_of_the_log_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_platform_is_recovered_after_all_its_certificates_have_expired() {
-    let mut plane = Plane::start(
-        "expired",
-        Shape {
-            data_nodes: 1,
-            ..shape()
-        },
-    )
-    .await;
+    let mut plane = Plane::start("expired", shape().with_data_nodes(1)).await;
     let (other, key) = (
         Machine::beside(&plane, "other", |_| {}),
         data_dir(&plane).join("recovery.key"),
@@ -234,20 +200,13 @@ async fn a_platform_is_recovered_after_all_its_certificates_have_expired() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_older_database_closes_no_cluster_even_if_only_a_node_answers_that_knows_no_more() {
-    let mut plane = Plane::start(
-        "older",
-        Shape {
-            data_nodes: 2,
-            ..shape()
-        },
-    )
-    .await;
+    let mut plane = Plane::start("older", shape().with_data_nodes(2)).await;
     let [ignorant, host] = plane.data.nodes()[..] else {
         panic!()
     };
     let (folder, copy) = (data_dir(&plane), data_dir(&plane).with_file_name("copy"));
     plane.data.kill(ignorant).await.unwrap();
-    events_until(&plane.shell, "node-lost").await;
+    events_until(&plane, "node-lost").await;
     plane.kill_control().await;
     assert!(
         Command::new("cp")
@@ -274,19 +233,16 @@ async fn an_older_database_closes_no_cluster_even_if_only_a_node_answers_that_kn
     fs::rename(&copy, &folder).unwrap();
     plane.restart_control().await;
     plane.data.restart(ignorant).await.unwrap();
-    events_until(&plane.shell, "database-behind").await;
+    events_until(&plane, "database-behind").await;
     let refused = plane.shell.run(&["cluster", "create", "other", "--replicas", "0"]);
     assert!(refused.err.contains("the log has noted generation"), "{refused:?}");
 
     plane.kill_control().await;
-    let mut recover = Command::new(env!("CARGO_BIN_EXE_tenure"));
-    recover
-        .args(["server", "recover", "--existing-database", "--config"])
-        .arg(folder.with_file_name("config.toml"));
-    assert!(recover.status().unwrap().success());
+    let mut recover = server::command("recover", folder.parent().unwrap());
+    assert!(recover.arg("--existing-database").status().unwrap().success());
     plane.restart_control().await;
     plane.data.restart(host).await.unwrap();
-    events_until(&plane.shell, "recovered").await;
+    events_until(&plane, "recovered").await;
     plane.create("other", 0);
     check_keys(&newer.client().await, 0..1).await;
 }
@@ -315,9 +271,7 @@ async fn a_stale_backup_and_the_return_of_the_old_machine_lose_nothing() {
     plane.shell.create("named-later", &named);
     let sharers = |plane: &Plane| ["named", "named-later"].map(|name| plane.placed(name));
     let before = sharers(&plane);
-    plane
-        .shell
-        .succeeds(&["cluster", "update", "shop", "--replicas", "2", "--wait"]);
+    plane.tenure("cluster update shop --replicas 2 --wait");
     let loads = [Load::start(&shop).await, Load::start(&newer).await];
 
     let old = plane.control.id();
@@ -328,7 +282,7 @@ async fn a_stale_backup_and_the_return_of_the_old_machine_lose_nothing() {
     assert!(recovered.out.contains("2 clusters and"), "{recovered:?}");
     let _control = other.start().await;
     plane.shell = plane.shell.with_api(other.url());
-    let events = events_until(&plane.shell, "recovered").await;
+    let events = events_until(&plane, "recovered").await;
     for named in [
         "demo/newer was created after the backup",
         "demo/shop has newer settings",
@@ -366,10 +320,8 @@ async fn a_stale_backup_and_the_return_of_the_old_machine_lose_nothing() {
     );
 
     assert_eq!((plane.shard("shop").replicas.len(), sharers(&plane)), (3, before));
-    plane
-        .shell
-        .succeeds(&["cluster", "failover", "newer", "--shard", "0001", "--wait"]);
-    plane.shell.succeeds(&["snapshot", "create", "newer", "--wait"]);
+    plane.tenure("cluster failover newer --shard 0001 --wait");
+    plane.tenure("snapshot create newer --wait");
     for load in loads {
         load.wait_for_writes(100).await;
         load.check("stale").await;
@@ -398,13 +350,13 @@ async fn a_platform_moves_to_postgresql_where_either_of_two_control_planes_may_d
     let key = data_dir(&plane).join("recovery.key");
     backed_up(&machines[0], &key, "1 cluster").await;
     // A clean stop backs up the last changes.
-    plane.shell.succeeds(&["tenant", "create", "last"]);
+    plane.tenure("tenant create last");
     plane.control.stop(plane.control.id()).await.unwrap();
     let recovered = machines[0].recover(&key, &[]);
     assert!(recovered.out.contains("2 tenants"), "{recovered:?}");
     let mut processes = [machines[0].start().await, machines[1].start().await];
     plane.shell = plane.shell.with_api(machines.each_ref().map(Machine::url).join(","));
-    events_until(&plane.shell, "recovered").await;
+    events_until(&plane, "recovered").await;
 
     let load = Load::start(&shop).await;
     // The first one leads, and then the second one.
@@ -419,7 +371,7 @@ async fn a_platform_moves_to_postgresql_where_either_of_two_control_planes_may_d
         }
         processes[at] = machine.start().await;
     }
-    let events = events_until(&plane.shell, "control-plane-lost").await;
+    let events = events_until(&plane, "control-plane-lost").await;
     let lost = Vec::from_iter(
         events
             .iter()

@@ -7,7 +7,6 @@ use std::process::Command;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 use tenure_admin::Tenant;
-use tenure_devcluster::Profile;
 
 use crate::support::control_plane::cluster::Cluster;
 use crate::support::control_plane::{Plane, Shape, TENANT};
@@ -91,14 +90,10 @@ async fn crash(plane: &mut Plane, cluster: &Cluster, address: &str, (signal, thr
 
 #[tokio::test]
 async fn only_faults_inside_its_scripts_are_blamed_on_a_tenant_and_the_second_turns_them_off() {
-    let shape = Shape {
-        data_nodes: 1,
-        profile: Profile::Conservative,
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_data_nodes(1).with_long_leases();
     let mut plane = Plane::start("crashes", shape).await;
     let cluster = plane.create("shop", 0);
-    plane.shell.succeeds(&["tenant", "create", "other"]);
+    plane.tenure("tenant create other");
     let other = plane.shell.create("shop", &["--replicas", "0", "--tenant", "other"]);
     let address = plane.primary("shop").await.1.address;
     let count = |plane: &Plane, kind: &str| plane.events().iter().filter(|event| event.kind == kind).count();
@@ -138,16 +133,13 @@ async fn a_plugin_that_reads_outside_of_its_memory_is_no_crash() {
             "\"commands\":[{\"name\":\"FAR.READ\",\"arity\":1,\"flags\":[\"readonly\"],\"keys\":[]}]}")
         (memory (export "memory") 1)
         (func (export "tenure_command_1_0") (param i32) (result i32) (i32.load (i32.const 100000))))"#;
-    let shape = Shape {
-        data_nodes: 1,
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_data_nodes(1);
     let plane = Plane::start("trap", shape).await;
     let cluster = plane.create("shop", 0);
     let file = tempfile::NamedTempFile::with_suffix(".wat").unwrap();
     fs::write(&file, MODULE).unwrap();
     plane.shell.succeeds(&["plugin", "push", file.path().to_str().unwrap()]);
-    plane.shell.succeeds(&["plugin", "attach", "shop", "far@1.0.0"]);
+    plane.tenure("plugin attach shop far@1.0.0");
     let address = plane.primary("shop").await.1.address;
     let client = cluster.connection_to(address.parse().unwrap()).await.unwrap();
     let fails_with = async |text: &str| {

@@ -3,9 +3,8 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use tenure_devcluster::{Authority, LogNodes, LogNodesOptions, Port, Process, State};
+use tenure_devcluster::{Authority, LogNodes, LogNodesOptions, Port, State};
 use tenure_types::{GroupId, NodeId, NodeRole, StreamId};
 use tenure_wire::control_v1::{Cluster, Desired, Replica, Shard, SlotRange, Standing};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -14,11 +13,12 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::support::nodes_service::{NodesService, Received};
+use crate::support::server;
 use crate::support::wait::TIMEOUT;
 
 const NODE: NodeId = NodeId::new(1);
 
-/// Writes all files that a node needs. Returns the path of its configuration.
+/// Writes all files that a node needs. Returns its folder.
 fn configure(folder: &Path, log: &LogNodes, control: &[SocketAddr]) -> PathBuf {
     let folder = folder.join("node");
     log.authority().admit(NodeRole::Data.node(NODE), &folder).unwrap();
@@ -34,17 +34,8 @@ fn configure(folder: &Path, log: &LogNodes, control: &[SocketAddr]) -> PathBuf {
         addresses.join(", "),
         log.join("\n"),
     );
-    let path = folder.join("config.toml");
-    fs::write(&path, text).unwrap();
-    path
-}
-
-fn launch(config: &Path) -> Process {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tenure"));
-    command
-        .args(["server", "data", "--die-with-parent", "--config"])
-        .arg(config);
-    Process::start("data-1", command, &config.with_file_name("output.log")).unwrap()
+    fs::write(folder.join("config.toml"), text).unwrap();
+    folder
 }
 
 fn desired(generation: u64, address: Option<SocketAddr>) -> Desired {
@@ -108,10 +99,10 @@ async fn a_data_node_serves_its_desired_state_also_after_a_restart() {
     };
     let log = LogNodes::start(log).await.unwrap();
     let (nobody, control, shard) = (Port::claim().unwrap(), Port::claim().unwrap(), Port::claim().unwrap());
-    let config = configure(folder.path(), &log, &[nobody.address(), control.address()]);
+    let node_folder = configure(folder.path(), &log, &[nobody.address(), control.address()]);
     let mut service = NodesService::start(log.authority(), control.address());
 
-    let process = launch(&config);
+    let process = server::start("data-1", "data", &node_folder);
     let received = wait_for(&mut service.received, |received| received.report.is_some()).await;
     let hello = received.hello.unwrap();
     assert_eq!((hello.node, &*hello.zone, &*hello.host), (1, "a", "127.0.0.1"));
@@ -138,7 +129,7 @@ async fn a_data_node_serves_its_desired_state_also_after_a_restart() {
     // The node is killed while the control plane is down.
     drop(service);
     process.kill(TIMEOUT).await.unwrap();
-    let process = launch(&config);
+    let process = server::start("data-1", "data", &node_folder);
     process.wait_ready(TIMEOUT).await.unwrap();
     ask(shard.address(), "GET k", "$1\r\nv\r\n").await;
 

@@ -10,7 +10,7 @@ use tenure_log::Credit;
 use tenure_types::NodeId;
 
 use crate::support::quorum::owner::{Owner, stream};
-use crate::support::quorum::{Quorum, block_on, leader};
+use crate::support::quorum::{Quorum, leader};
 use crate::support::small_disk::SmallDisk;
 
 const CAP_BYTES: u64 = 8 << 20;
@@ -91,23 +91,21 @@ async fn a_tenant_that_is_never_trimmed_stops_at_its_share_and_others_can_write(
     untrimmed.until_it_has_credit().await;
 }
 
-#[test]
-fn a_leader_with_a_full_disk_steps_down_and_recovers_when_there_is_space() {
+#[tokio::test]
+async fn a_leader_with_a_full_disk_steps_down_and_recovers_when_there_is_space() {
     let nodes = (1..=3).map(NodeId::new);
     let disks = nodes.map(|node| Some((node, SmallDisk::mount(DISK_BYTES)?)));
     let Some(disks) = disks.collect::<Option<BTreeMap<_, _>>>() else {
         return;
     };
-    block_on(async {
-        let quorum = Quorum::start(|options| {
-            for (node, disk) in &disks {
-                disk.link_at(&options.folder.join(format!("log-{}/data", node.get())));
-            }
-        })
-        .await;
-        let ends = Box::pin(fill_and_free_the_leader(&quorum, &disks));
-        tokio::time::timeout(TIMEOUT, ends).await.expect("writes continue");
-    });
+    let quorum = Quorum::start(|options| {
+        for (node, disk) in &disks {
+            disk.link_at(&options.folder.join(format!("log-{}/data", node.get())));
+        }
+    })
+    .await;
+    let ends = Box::pin(fill_and_free_the_leader(&quorum, &disks));
+    tokio::time::timeout(TIMEOUT, ends).await.expect("writes continue");
 }
 
 async fn fill_and_free_the_leader(quorum: &Quorum, disks: &BTreeMap<NodeId, SmallDisk>) {

@@ -84,5 +84,5 @@ async fn a_cluster_with_a_distant_log_survives_an_election_and_can_be_resharded_
         plane.stream(&parent).await.is_none()
     })
     .await;
-    plane.shell.succeeds(&["cluster", "delete", "shop", "--yes", "--wait"]);
+    plane.tenure("cluster delete shop --yes --wait");
 }

@@ -7,7 +7,6 @@ use tenure_proxies::Links;
 use tenure_types::NodeId;
 
 use crate::support::power_loss_disks::PowerLossDisks;
-use crate::support::quorum::block_on;
 use crate::support::shard::Shards;
 use crate::support::shard::load::Load;
 
@@ -53,30 +52,28 @@ async fn acknowledged_writes_survive_kills_of_all_processes_at_once() {
     load.check(&shards).await;
 }
 
-#[test]
-fn acknowledged_writes_survive_a_power_loss_of_the_whole_log() {
+#[tokio::test]
+async fn acknowledged_writes_survive_a_power_loss_of_the_whole_log() {
     let Some(mut disks) = PowerLossDisks::mount(3) else {
         return;
     };
-    block_on(async {
-        let mut shards = Shards::start_adjusted(1, 1, 0, |options| {
-            // Small segments, so that several fit on the disks.
-            options.log.segment_bytes = Some(1 << 20);
-            disks.link_at((1..=3).map(|node| options.log.folder.join(format!("log-{node}/data"))));
-        })
-        .await;
-        let load = Load::start(&shards).await;
-        for _ in 0..3 {
-            load.wait_for_writes(200).await;
-            load.run_while(disks.cut_power()).await;
-            // The data node, too, because it would still have the data that the log lost.
-            shards.kill_everything().await;
-            disks.restore_power();
-            shards.start_everything().await;
-        }
+    let mut shards = Shards::start_adjusted(1, 1, 0, |options| {
+        // Small segments, so that several fit on the disks.
+        options.log.segment_bytes = Some(1 << 20);
+        disks.link_at((1..=3).map(|node| options.log.folder.join(format!("log-{node}/data"))));
+    })
+    .await;
+    let load = Load::start(&shards).await;
+    for _ in 0..3 {
         load.wait_for_writes(200).await;
-        load.check(&shards).await;
-    });
+        load.run_while(disks.cut_power()).await;
+        // The data node, too, because it would still have the data that the log lost.
+        shards.kill_everything().await;
+        disks.restore_power();
+        shards.start_everything().await;
+    }
+    load.wait_for_writes(200).await;
+    load.check(&shards).await;
 }
 
 #[tokio::test]

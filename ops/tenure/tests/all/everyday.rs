@@ -10,8 +10,6 @@ use crate::support::control_plane::command_line::{CommandLine, CommandOutput};
 use crate::support::control_plane::{Plane, Shape};
 use crate::support::wait::until;
 
-const WITH_SNAPSHOTS: Option<u64> = Some(1 << 30);
-
 /// Creates a cluster, and returns its password.
 fn create(shell: &CommandLine, name: &str, flags: &[&str]) -> String {
     let made: Value = shell.json(&[&["cluster", "create", name, "--wait"], flags].concat());
@@ -43,10 +41,7 @@ fn finish(mut child: Child, input: &str) -> (Option<i32>, String, String) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_operator_sees_health_tenants_and_who_did_what_within_120_columns() {
-    let shape = Shape {
-        snapshot_after_bytes: WITH_SNAPSHOTS,
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_snapshots_after(1 << 30);
     let plane = Plane::start("everyday", shape).await;
     let (shell, long) = (&plane.shell, "n".repeat(63));
     let made = shell.succeeds(&["cluster", "create", "shop", "--wait"]);

@@ -13,10 +13,15 @@ use tenure_simulator::{Format, Trace, simulate};
 use tenure_types::EvictionPolicy;
 
 use crate::support::control_plane::cluster::Cluster;
-use crate::support::control_plane::{Plane, Shape};
+use crate::support::control_plane::{Plane, Shape, address_with_role};
 use crate::support::shard::Shards;
 use crate::support::wait::{TIMEOUT, until, until_true};
 
+/// Trace of requests to a web cache.
+const TRACE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../plugins/simulator/tests/traces/cache2k_web12.trace.zst"
+);
 /// Memory of the cluster: a tenth of the size of all objects in the trace.
 const MEMORY_BYTES: u64 = 1_400 << 10;
 /// Number of requests in a pipeline.
@@ -27,9 +32,7 @@ const DIFFERENCE_MAX: u64 = 5;
 #[tokio::test]
 #[ignore = "takes a minute; `cargo xtask soak` runs it"]
 async fn a_cluster_misses_as_many_requests_as_in_the_simulation() {
-    let path =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/simulator/tests/traces/cache2k_web12.trace.zst");
-    let trace = Trace::read(&path, Some(Format::Keys32)).unwrap().stored();
+    let trace = Trace::read(Path::new(TRACE), Some(Format::Keys32)).unwrap().stored();
     let report = simulate(&trace, &[MEMORY_BYTES], None, |_, _| ());
     for policy in [EvictionPolicy::AllKeysLru, EvictionPolicy::AllKeysS3Fifo] {
         let row = report.rows.iter().find(|row| row.policy == policy.name());
@@ -76,8 +79,6 @@ fn a_plugin_is_simulated_together_with_the_built_in_policies() {
     let policies = tenure_plugin_examples::eviction_policies();
     let (_, sieve) = policies.iter().find(|(name, _)| *name == "sieve").unwrap();
     std::fs::write(&module, sieve).unwrap();
-    let trace =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/simulator/tests/traces/cache2k_web12.trace.zst");
     let output = Command::new(env!("CARGO_BIN_EXE_tenure"))
         .args(["plugin", "simulate"])
         .arg(&module)
@@ -91,7 +92,7 @@ fn a_plugin_is_simulated_together_with_the_built_in_policies() {
             "json",
             "--trace",
         ])
-        .arg(&trace)
+        .arg(TRACE)
         .arg("--svg")
         .arg(&svg)
         .output()
@@ -162,9 +163,7 @@ async fn advice_for_a_replayed_trace_is_within_two_points_of_the_full_simulation
     let mut connection = shop.connection_to(shop.url_address()).await.unwrap();
     connection.set_response_timeout(TIMEOUT);
 
-    let path =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/simulator/tests/traces/cache2k_web12.trace.zst");
-    let mut trace = Trace::read(&path, Some(Format::Keys32)).unwrap().stored();
+    let mut trace = Trace::read(Path::new(TRACE), Some(Format::Keys32)).unwrap().stored();
     trace.requests.truncate(30_000);
     let advise = Advise::begin(&plane, "shop", &shop, &["--memory", "1MiB", "--memory", "4MiB"]);
     let keys = Vec::from_iter(trace.requests.iter().map(|request| request.object.to_string()));
@@ -201,12 +200,8 @@ async fn all_shards_are_sampled_and_a_sample_continues_after_a_failover() {
         "{second:?}"
     );
 
-    plane
-        .shell
-        .succeeds(&["cluster", "failover", "shop", "--shard", "0001", "--wait"]);
-    let mut replicas = plane.show("shop").shards.remove(0).replicas.into_iter();
-    let primary = replicas.find(|replica| replica.role == ReplicaRole::Primary);
-    let address = primary.unwrap().address.parse().unwrap();
+    plane.tenure("cluster failover shop --shard 0001 --wait");
+    let address = address_with_role(&plane.show("shop").shards[0], ReplicaRole::Primary);
     let primary = until("the new primary accepts clients", async || {
         shop.connection_to(address).await.ok()
     })

@@ -1,28 +1,19 @@
 //! Rights of external clients at log nodes. Only a voter, which proves its identity by certificate, incarnation and
 //! quorum, takes part in elections, and only a log node can change the voters.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_devcluster::Authority;
 use tenure_identity::Credentials;
 use tenure_log::Log;
-use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
-use tenure_log_node::{ChangeVoters, ChangeVotersError, ClientOptions, NodeAddress, QuorumLog};
+use tenure_log_node::{ChangeVoters, ChangeVotersError, ClientOptions, QuorumLog};
 use tenure_types::{NodeId, NodeRole};
 use tenure_wire::log_v1 as wire;
 use tonic::Code;
 
+use crate::support::log_client::{node_addresses, transport};
 use crate::support::quorum::{Quorum, leader};
 use crate::support::wait::until;
-
-pub(crate) fn transport(credentials: Credentials) -> Transport {
-    let patience = Timeouts {
-        connect: Duration::from_secs(1),
-        silence: Duration::from_secs(5),
-    };
-    Transport::new(Arc::new(TcpDial), Some(credentials), patience)
-}
 
 /// Asks node 1 for its last vote, as another voter would.
 async fn ask_for_a_vote(quorum: &Quorum, credentials: Credentials, caller: wire::RaftCaller) -> Result<(), Code> {
@@ -104,14 +95,10 @@ async fn only_a_log_node_can_change_the_voters() {
         let data_node = nodes.authority().data_node(NodeId::new(2)).unwrap();
         (data_node, nodes.addresses())
     };
-    let address = |(id, address): (NodeId, std::net::SocketAddr)| NodeAddress {
-        id,
-        address: address.to_string(),
-    };
     let change = ChangeVoters {
         transport: transport(data_node),
         caller: NodeId::new(2),
-        ways_in: addresses.into_iter().map(address).collect(),
+        ways_in: node_addresses(addresses),
     };
     // A data node can read them. Log nodes that have just started don't know them yet.
     let view = until("the members of the quorum", async || change.view().await.ok()).await;
@@ -124,17 +111,7 @@ async fn only_a_log_node_can_change_the_voters() {
 async fn a_client_with_a_certificate_of_another_authority_is_refused() {
     let quorum = Quorum::start(|_| {}).await;
     let credentials = Authority::new().unwrap().data_node(NodeId::new(101)).unwrap();
-    let peers = quorum
-        .nodes
-        .lock()
-        .await
-        .addresses()
-        .into_iter()
-        .map(|(id, address)| NodeAddress {
-            id,
-            address: address.to_string(),
-        })
-        .collect();
+    let peers = node_addresses(quorum.nodes.lock().await.addresses());
     let options = ClientOptions {
         call_deadline: Duration::from_secs(1),
         ..ClientOptions::default()

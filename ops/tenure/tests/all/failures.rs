@@ -12,7 +12,6 @@ use std::time::Duration;
 use futures::StreamExt;
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, RedisResult, Value, cmd};
-use tenure_admin::LogGroups;
 use tenure_devcluster::{ControlNode, ControlNodeOptions, Profile};
 use tenure_log::Log;
 use tenure_log_storage::Sequence;
@@ -24,7 +23,7 @@ use crate::support::control_plane::command_line::CommandLine;
 use crate::support::control_plane::{Plane, Shape};
 use crate::support::shard::Shards;
 use crate::support::slow_syncs::SlowSyncs;
-use crate::support::wait::{TIMEOUT, until, until_true};
+use crate::support::wait::{TIMEOUT, until_true};
 
 /// Maximum number of attempts of a fault whose effect depends on the speed of the machine.
 const TRIES: usize = 10;
@@ -171,24 +170,12 @@ async fn drops_a_lost_write(shards: &Shards) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_log_node_reports_a_damaged_journal_and_does_not_start_with_it() {
-    let shape = Shape {
-        log_nodes: 3,
-        data_nodes: 1,
-        // So that no lease expires because this machine is busy.
-        profile: Profile::Conservative,
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_log_nodes(3).with_data_nodes(1).with_long_leases();
     let mut plane = Plane::start("damaged", shape).await;
     let shop = plane.create("shop", 0);
     let (_, primary) = plane.primary("shop").await;
     let mut client = shop.connection_to(primary.address.parse().unwrap()).await.unwrap();
-    let leader = until("the log has a leader", async || {
-        let log: LogGroups = plane.shell.json(&["log", "show"]);
-        log.groups.into_iter().next()?.leader
-    })
-    .await;
-    let mut nodes = plane.log.nodes().into_iter();
-    let follower = nodes.find(|node| plane.log.name(*node) != leader).unwrap();
+    let follower = plane.log_follower().await;
     let folder = plane.log.data_dir(follower).unwrap();
 
     let is_over = Cell::new(false);
@@ -285,11 +272,7 @@ async fn one_slow_disk_of_the_log_delays_no_write_and_three_cost_no_lease() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn two_control_planes_can_share_a_database() {
-    let shape = Shape {
-        // So that no shard fails over because this machine is busy.
-        profile: Profile::Conservative,
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_long_leases();
     let plane = Plane::start("two_control_planes", shape).await;
     let folder = plane.control.folder(plane.control.id()).unwrap().parent().unwrap();
     let options = ControlNodeOptions::new(env!("CARGO_BIN_EXE_tenure"), folder);

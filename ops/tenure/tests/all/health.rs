@@ -4,7 +4,6 @@ use std::fs;
 
 use redis::AsyncCommands;
 use tenure_admin::Status;
-use tenure_devcluster::Profile;
 use tenure_proxies::{Direction, Flow};
 use tenure_types::{GroupId, StreamId};
 
@@ -13,13 +12,10 @@ use crate::support::small_disk::SmallDisk;
 use crate::support::wait::{until, until_true};
 
 fn shape() -> Shape {
-    Shape {
-        data_nodes: 2,
-        // So that no lease expires because this machine is busy.
-        profile: Profile::Conservative,
-        snapshot_after_bytes: Some(64 << 20),
-        ..Shape::default()
-    }
+    Shape::default()
+        .with_data_nodes(2)
+        .with_long_leases()
+        .with_snapshots_after(64 << 20)
 }
 
 /// Waits until the status has all of these findings, or none of them.
@@ -39,15 +35,7 @@ async fn full_disks_of_the_log_are_found_without_a_client_and_the_first_write_ge
     let Some(disks) = Option::<Vec<_>>::from_iter((0..3).map(|_| SmallDisk::mount(64 << 20))) else {
         return;
     };
-    let mut plane = Plane::with_log_on(
-        &disks,
-        "full-disks",
-        Shape {
-            log_nodes: 3,
-            ..shape()
-        },
-    )
-    .await;
+    let mut plane = Plane::with_log_on(&disks, "full-disks", shape().with_log_nodes(3)).await;
     plane.start_nodes().await;
     let shop = plane.create_standalone("shop", 1);
     let mut client = shop.connection_to(shop.url_address()).await.unwrap();
@@ -77,7 +65,7 @@ async fn without_the_object_store_a_cluster_stays_awake_and_one_that_sleeps_says
     let mut client = connect().await.unwrap();
     until_true("the log is trimmed", async || {
         let () = client.set("k", 1).await.unwrap();
-        plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+        plane.tenure("snapshot create shop --wait");
         described(&stream).await.is_some_and(|one| one.trim.is_some())
     })
     .await;
@@ -92,9 +80,7 @@ async fn without_the_object_store_a_cluster_stays_awake_and_one_that_sleeps_says
             .unwrap()
     };
     unmount();
-    plane
-        .shell
-        .succeeds(&["cluster", "update", "shop", "--sleep-after", "1s", "--wait"]);
+    plane.tenure("cluster update shop --sleep-after 1s --wait");
     until_found(&plane, &["CannotSleep"], true).await;
     assert_eq!(client.get::<_, u8>("k").await.unwrap(), 1);
 
@@ -138,14 +124,7 @@ async fn a_client_of_the_url_is_told_why_no_replica_takes_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_with_the_control_plane_outlasts_a_report_that_takes_seconds() {
-    let mut plane = Plane::without_data_nodes(
-        "slow-report",
-        Shape {
-            data_nodes: 1,
-            ..Shape::default()
-        },
-    )
-    .await;
+    let mut plane = Plane::without_data_nodes("slow-report", Shape::default().with_data_nodes(1)).await;
     let (node, link) = plane.proxies().await.pop_first().unwrap();
     plane.start_data().await;
     let sessions = || plane.control_output().matches("a session began").count();

@@ -53,12 +53,7 @@ async fn start(log_bytes: u64) -> Shards {
 
 /// Connects to a node, with a timeout that is long enough for such a value.
 async fn connect(shards: &Shards, node: NodeId) -> RedisResult<MultiplexedConnection> {
-    let (_, address) = shards
-        .addresses()
-        .into_iter()
-        .find(|(other, _)| *other == node)
-        .unwrap();
-    let mut connection = shards.connection_at(address).await?;
+    let mut connection = shards.connection_at(shards.address_of(node)).await?;
     connection.set_response_timeout(TIMEOUT);
     Ok(connection)
 }

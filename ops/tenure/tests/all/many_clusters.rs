@@ -3,17 +3,15 @@
 
 use std::time::Duration;
 
-use tenure_admin::{Event, List};
 use tenure_probe::Dial;
 use tenure_resp::Value;
 
 use crate::support::control_plane::cluster::Cluster;
-use crate::support::control_plane::{Plane, Shape, edit_config};
+use crate::support::control_plane::{Plane, Shape};
 use crate::support::wait::{TIMEOUT, until, until_true};
 
 fn has_event(plane: &Plane, kind: &str) -> bool {
-    let events: List<Event> = plane.shell.for_platform().json(&["event", "list"]);
-    events.items.iter().any(|event| event.kind == kind)
+    plane.platform_events().iter().any(|event| event.kind == kind)
 }
 
 /// Increments a counter at the URL of a cluster, and returns its new value.
@@ -35,11 +33,8 @@ async fn more_clusters_than_ports_serve_by_name_also_after_kill_9_and_their_prim
         ..Shape::default()
     };
     let mut plane = Plane::without_data_nodes("names", shape).await;
-    plane.kill_control().await;
-    edit_config(&plane.control, plane.control.id(), |config| {
-        config.insert("limits".to_owned(), toml::toml!(spread_after_seconds = 1).into());
-    });
-    plane.restart_control().await;
+    let limits = toml::toml!(spread_after_seconds = 1);
+    plane.configure_control("limits", limits).await;
     plane.start_nodes().await;
     let (names, flags) = (
         ["a", "b", "c", "d", "e", "f"],
@@ -68,9 +63,7 @@ async fn more_clusters_than_ports_serve_by_name_also_after_kill_9_and_their_prim
     .await;
     increment_all(3).await;
 
-    plane
-        .shell
-        .succeeds(&["cluster", "update", "a", "--mode", "cluster", "--wait"]);
+    plane.tenure("cluster update a --mode cluster --wait");
     let own = Cluster::new(&plane.show("a"), clusters[0].password.clone());
     let count: i64 = redis::AsyncCommands::get(&mut own.client().await, "k").await.unwrap();
     assert_eq!((count, increment(&own, "a").await), (3, 4));

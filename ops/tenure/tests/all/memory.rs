@@ -2,22 +2,18 @@
 
 use redis::{AsyncCommands, cmd, pipe};
 
-use crate::support::control_plane::{Plane, Shape, edit_config};
-use crate::support::wait::{until, until_true};
+use crate::support::control_plane::{Plane, Shape};
+use crate::support::wait::until_true;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bulk_load_of_many_times_the_memory_is_never_refused_and_the_memory_shrinks_again() {
     let mut plane = Plane::without_data_nodes("memory", Shape::default()).await;
-    plane.kill_control().await;
-    edit_config(&plane.control, plane.control.id(), |config| {
-        config.insert("limits".to_owned(), toml::toml!(shrink_after_seconds = 1).into());
-    });
-    plane.restart_control().await;
+    let limits = toml::toml!(shrink_after_seconds = 1);
+    plane.configure_control("limits", limits).await;
     plane.start_nodes().await;
     let flags = ["--mode", "standalone", "--memory", "2mb", "--memory-max", "1gb"];
     let cluster = plane.shell.create("shop", &flags);
-    let connect = async || cluster.connection_to(cluster.url_address()).await.ok();
-    let mut client = until("the URL answers", connect).await;
+    let mut client = cluster.at_url().await;
     // The first batch is a transaction of five times the memory.
     for keys in [0..1000, 1000..4000] {
         let mut writes = pipe();

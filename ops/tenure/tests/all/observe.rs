@@ -1,7 +1,6 @@
 //! `tenure dev --observe`: a real Prometheus finds every process, dashboards have data, and faults fire their alerts.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -9,8 +8,8 @@ use tenure_devcluster::{Authority, Process};
 use tenure_program::atomic_file::{PRIVATE, replace};
 
 use crate::certificates::{DAY, reissue};
-use crate::support::control_plane::command_line::CommandLine;
 use crate::support::platform::{Dev, kill};
+use crate::support::server;
 use crate::support::wait::{TIMEOUT, until_true};
 
 /// The Prometheus of one `tenure dev`.
@@ -50,13 +49,7 @@ impl Prometheus {
 
 /// Restarts a process of the platform, as a person would do in a terminal.
 fn start(dev: &Dev, role: &str, name: &str) -> Process {
-    let folder = dev.folder().join(name);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tenure"));
-    command
-        .args(["server", role, "--config"])
-        .arg(folder.join("config.toml"));
-    command.arg(format!("--die-with-parent={}", std::process::id()));
-    Process::start(name, command, &folder.join("output.log")).unwrap()
+    server::start(name, role, &dev.folder().join(name))
 }
 
 /// Makes alerts fire at once, and look back only for seconds. Their conditions stay the same.
@@ -78,10 +71,7 @@ async fn shorten_alert_intervals(dev: &Dev, prometheus: &Prometheus) {
 }
 
 async fn every_dashboard_has_data(dev: &Dev, prometheus: &Prometheus) {
-    let contract = dev.contract();
-    let api = &contract["api"];
-    let text = |name: &str| api[name].as_str().unwrap().to_owned();
-    let shell = CommandLine::new(text("url"), text("token"), text("ca").as_ref(), &dev.folder());
+    let shell = dev.shell();
     let tally = concat!(env!("CARGO_MANIFEST_DIR"), "/../../plugins/examples/tally/tally.wat");
     shell.succeeds(&["plugin", "push", tally, "--tenant", "demo"]);
     shell.succeeds(&["plugin", "attach", "demo", "tally", "--tenant", "demo", "--wait"]);

@@ -15,11 +15,7 @@ async fn name_store(plane: &mut Plane, folder: &Path, more: &str) {
     let section: toml::Table = format!("folder = {folder:?}\nfor_nodes = true\n{more}")
         .parse()
         .unwrap();
-    edit_config(&plane.control, plane.control.id(), |config| {
-        _ = config.insert("snapshots".to_owned(), section.into())
-    });
-    plane.kill_control().await;
-    plane.restart_control().await;
+    plane.configure_control("snapshots", section).await;
 }
 
 async fn wait_for_pause(plane: &Plane, id: Option<&str>) {
@@ -34,12 +30,10 @@ async fn wait_for_pause(plane: &Plane, id: Option<&str>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn running_nodes_follow_the_object_store_of_the_control_plane() {
-    let shape = Shape {
-        snapshot_after_bytes: Some(1 << 20),
-        data_nodes: 1,
-        log_nodes: 1,
-        ..Shape::default()
-    };
+    let shape = Shape::default()
+        .with_snapshots_after(1 << 20)
+        .with_data_nodes(1)
+        .with_log_nodes(1);
     let mut plane = Plane::without_data_nodes("settings", shape).await;
     let (old, new) = (plane.snapshots(), plane.snapshots().with_file_name("moved"));
     name_store(&mut plane, &old, "").await;
@@ -59,7 +53,7 @@ async fn running_nodes_follow_the_object_store_of_the_control_plane() {
     let shop = plane.shell.create("shop", &[]);
     assert_eq!(shop.redis_cli("127.0.0.1", &["SET", "a", "1"], &old), "OK");
     assert_eq!(shop.redis_cli("127.0.0.1", &["WAITAOF", "0", "1", "0"], &old), "1\n0");
-    plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    plane.tenure("snapshot create shop --wait");
 
     name_store(&mut plane, &old, "paused_for = 'a'").await;
     wait_for_pause(&plane, Some("a")).await;
@@ -79,10 +73,8 @@ async fn running_nodes_follow_the_object_store_of_the_control_plane() {
     let is_healthy = || plane.shell.run(&["health-check", &health]).code == Some(0);
     until_true("the node should get clients", async || is_healthy()).await;
     for cluster in ["shop", "copy"] {
-        plane
-            .shell
-            .succeeds(&["cluster", "delete", cluster, "--yes", "--no-final-snapshot", "--wait"]);
+        plane.tenure(&format!("cluster delete {cluster} --yes --no-final-snapshot --wait"));
     }
-    plane.shell.succeeds(&["node", "drain", "data-1", "--wait"]);
+    plane.tenure("node drain data-1 --wait");
     until_true("a drained node should get none", async || !is_healthy()).await;
 }

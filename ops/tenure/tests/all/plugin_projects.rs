@@ -51,10 +51,7 @@ impl Desk {
 
     /// Starts a platform with the cluster `demo`, and logs in to it.
     async fn platform(&mut self, name: &'static str) -> Plane {
-        let shape = Shape {
-            data_nodes: 2,
-            ..Shape::default()
-        };
+        let shape = Shape::default().with_data_nodes(2);
         let plane = Plane::start(name, shape).await;
         let password = plane.create_standalone("demo", 1).password;
         let login = plane.shell.command(&[]);

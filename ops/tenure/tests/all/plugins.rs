@@ -10,11 +10,11 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tenure_admin::{List, Plugin, PluginState};
+use tenure_admin::{List, Plugin, PluginState, ReplicaRole};
 use tenure_plugin_abi::MODULE_BYTES_MAX;
 
 use crate::support::control_plane::cluster::read_only;
-use crate::support::control_plane::{Plane, Shape};
+use crate::support::control_plane::{Plane, Shape, address_with_role};
 use crate::support::wait::until;
 
 /// Address space that is enough for a check: the program itself, and one instance.
@@ -94,8 +94,7 @@ async fn a_module_is_pushed_shown_listed_and_deleted() {
         ),
     );
     let refused = shell.run(&["plugin", "push", &other]);
-    assert_eq!(refused.code, Some(5), "{refused:?}");
-    assert!(refused.err.contains("tally@0.1.0 with other bytes"), "{refused:?}");
+    refused.assert_error(5, "tally@0.1.0 with other bytes");
     assert_eq!(shell.run(&["plugin", "delete", "tally@0.1.0"]).code, Some(0));
     assert_eq!(shell.run(&["plugin", "delete", "tally@0.1.0"]).code, Some(3));
     let kinds: Vec<_> = plane.events().into_iter().map(|event| event.kind).collect();
@@ -129,8 +128,7 @@ async fn an_invalid_module_is_refused_with_the_reason() {
     for (text, reason) in cases {
         let file = files.write("a.wat", text);
         let refused = shell.run(&["plugin", "push", &file]);
-        assert_eq!(refused.code, Some(5), "{reason}: {refused:?}");
-        assert!(refused.err.contains(reason), "{reason}: {refused:?}");
+        refused.assert_error(5, reason);
         assert!(refused.err.contains("\nhint: fix the module"), "{refused:?}");
     }
     let damaged = files.write("a.wasm", b"\0asm\x01\0\0\0damaged");
@@ -150,6 +148,14 @@ async fn an_invalid_module_is_refused_with_the_reason() {
     assert!(!message.contains("ERROR"), "{message}");
 }
 
+/// Pushes the example plugin `faulty`, and attaches it to the cluster `shop`.
+fn attach_faulty(plane: &Plane) {
+    let files = Files::new();
+    let file = files.write("faulty.wasm", tenure_plugin_examples::faulty());
+    plane.shell.succeeds(&["plugin", "push", &file]);
+    plane.tenure("plugin attach shop faulty --wait");
+}
+
 /// Sends a command to the cluster, and returns the reply.
 async fn ask<T: redis::FromRedisValue>(
     client: &redis::cluster_async::ClusterConnection,
@@ -162,14 +168,7 @@ async fn ask<T: redis::FromRedisValue>(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_attached_plugin_runs_and_a_detached_one_is_unknown() {
-    let mut plane = Plane::start(
-        "attached",
-        Shape {
-            data_nodes: 2,
-            ..Shape::default()
-        },
-    )
-    .await;
+    let mut plane = Plane::start("attached", Shape::default().with_data_nodes(2)).await;
     let files = Files::new();
     let shop = plane.create("shop", 1);
     let client = shop.client().await;
@@ -196,9 +195,7 @@ async fn an_attached_plugin_runs_and_a_detached_one_is_unknown() {
 
     // Data nodes load the plugin from their own disks after a crash, even without a control plane.
     plane.kill_control().await;
-    plane.data.kill_all().await.unwrap();
-    plane.data.launch_all().unwrap();
-    plane.data.wait_all_ready().await.unwrap();
+    plane.crash_data().await;
     let client = shop.client().await;
     let (taken, ..): (i64, i64, i64) = ask(&client, &take).await.unwrap();
     assert_eq!(taken, 0, "its data is still there");
@@ -212,20 +209,10 @@ async fn an_attached_plugin_runs_and_a_detached_one_is_unknown() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_failed_plugin_command_is_an_error_and_writes_nothing() {
-    let plane = Plane::start(
-        "broken",
-        Shape {
-            data_nodes: 2,
-            ..Shape::default()
-        },
-    )
-    .await;
-    let files = Files::new();
+    let plane = Plane::start("broken", Shape::default().with_data_nodes(2)).await;
     let shop = plane.create("shop", 1);
     let (client, other) = (shop.client().await, shop.client().await);
-    let file = files.write("faulty.wasm", tenure_plugin_examples::faulty());
-    plane.shell.succeeds(&["plugin", "push", &file]);
-    plane.shell.succeeds(&["plugin", "attach", "shop", "faulty", "--wait"]);
+    attach_faulty(&plane);
     ask::<()>(&client, &["SET", "key", "before"]).await.unwrap();
 
     let (looped, served) = tokio::join!(
@@ -264,32 +251,18 @@ async fn a_failed_plugin_command_is_an_error_and_writes_nothing() {
         replicas.clone().all(has_all).then(|| shown.clone())
     })
     .await;
-    let replica = shown.shards[0].replicas.iter();
-    let replica = replica
-        .into_iter()
-        .find(|replica| replica.role == tenure_admin::ReplicaRole::Replica)
-        .unwrap();
-    let mut follower = read_only(&shop, replica.address.parse().unwrap()).await;
+    let replica = address_with_role(&shown.shards[0], ReplicaRole::Replica);
+    let mut follower = read_only(&shop, replica).await;
     let held: String = redis::cmd("GET").arg("key").query_async(&mut follower).await.unwrap();
     assert_eq!(held, "before");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_plugin_that_keeps_failing_is_quarantined_with_an_event() {
-    let plane = Plane::start(
-        "quarantined",
-        Shape {
-            data_nodes: 1,
-            ..Shape::default()
-        },
-    )
-    .await;
-    let files = Files::new();
+    let plane = Plane::start("quarantined", Shape::default().with_data_nodes(1)).await;
     let shop = plane.create("shop", 0);
     let client = shop.client().await;
-    let file = files.write("faulty.wasm", tenure_plugin_examples::faulty());
-    plane.shell.succeeds(&["plugin", "push", &file]);
-    plane.shell.succeeds(&["plugin", "attach", "shop", "faulty", "--wait"]);
+    attach_faulty(&plane);
     let event = until("an event reports the quarantine", async || {
         let failed = ask::<redis::Value>(&client, &["FAULTY.TRAP", "key"]).await;
         assert!(failed.is_err(), "{failed:?}");
@@ -298,7 +271,7 @@ async fn a_plugin_that_keeps_failing_is_quarantined_with_an_event() {
     })
     .await;
     assert_eq!(event.node.as_deref(), Some("data-1"));
-    let shown = plane.shell.succeeds(&["cluster", "show", "shop"]);
+    let shown = plane.tenure("cluster show shop");
     assert!(shown.contains("DEGRADED") && shown.contains("QUARANTINED"), "{shown}");
     assert_eq!(
         ask::<Option<String>>(&client, &["GET", "key"]).await.unwrap(),
@@ -458,14 +431,7 @@ async fn policy_of(client: &redis::cluster_async::ClusterConnection) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_eviction_plugin_can_be_set_at_creation_and_replaced_later() {
-    let plane = Plane::start(
-        "evicts",
-        Shape {
-            data_nodes: 1,
-            ..Shape::default()
-        },
-    )
-    .await;
+    let plane = Plane::start("evicts", Shape::default().with_data_nodes(1)).await;
     let (files, shell) = (Files::new(), plane.shell.clone());
     for (name, module) in tenure_plugin_examples::eviction_policies() {
         let file = files.write(&format!("{name}.wasm"), module);

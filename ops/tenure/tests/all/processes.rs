@@ -2,26 +2,15 @@
 //! data of a killed process is still in the page cache. `log-quorum/sim` tests power losses, with disks that lose
 //! everything that was not synced.
 
-use std::sync::Arc;
-
-use tenure_log::Log;
 use tenure_types::NodeId;
 
 use crate::support::quorum::owner::{Owner, stream};
-use crate::support::quorum::{Quorum, leader};
-use crate::support::wait::TIMEOUT;
+use crate::support::quorum::{Quorum, ends_with_message, follower, leader};
 
 async fn write_some(owner: &mut Owner, count: usize) {
     for number in 0..count {
         owner.write(format!("record {number}").into_bytes()).await;
     }
-}
-
-/// Returns a node that does not lead group 0.
-async fn follower(log: &Arc<dyn Log>) -> NodeId {
-    let leader = leader(log.as_ref(), |_| true).await;
-    let others = (1..=3).map(NodeId::new).find(|node| *node != leader);
-    others.unwrap()
 }
 
 #[tokio::test]
@@ -30,7 +19,7 @@ async fn a_restarted_node_catches_up() {
     let log = quorum.client();
     let mut owner = Owner::fencing(&log, stream(1), 1).await;
     write_some(&mut owner, 10).await;
-    let follower = follower(&log).await;
+    let follower = follower(log.as_ref()).await;
     quorum.nodes.lock().await.kill(follower).await.unwrap();
     // The other two continue, and write more than a segment, so that not all missing records are in memory.
     for _ in 0..24 {
@@ -63,12 +52,8 @@ async fn acknowledged_records_survive_a_kill_of_all_nodes_at_once() {
         write_some(&mut owner, 50).await;
         let mut nodes = quorum.nodes.lock().await;
         nodes.kill_all().await.unwrap();
-        for node in nodes.nodes() {
-            nodes.launch(node).unwrap();
-        }
-        for node in nodes.nodes() {
-            nodes.wait_ready(node).await.unwrap();
-        }
+        nodes.launch_all().unwrap();
+        nodes.wait_all_ready().await.unwrap();
     }
     write_some(&mut owner, 1).await;
     for node in 1..=3 {
@@ -98,18 +83,14 @@ async fn a_wiped_node_does_not_vote_again() {
     let log = quorum.client();
     let mut owner = Owner::fencing(&log, stream(1), 1).await;
     write_some(&mut owner, 10).await;
-    let follower = follower(&log).await;
+    let follower = follower(log.as_ref()).await;
     let mut nodes = quorum.nodes.lock().await;
     nodes.kill(follower).await.unwrap();
     nodes.wipe(follower).unwrap();
     nodes.launch(follower).unwrap();
-    // The node finds that the quorum was started before, reports that, and ends.
-    let process = nodes.process(follower).unwrap();
-    let ended = process.wait_ended(TIMEOUT).await.unwrap();
-    assert!(!ended.success());
-    let message = std::fs::read_to_string(process.output()).unwrap();
-    assert!(message.contains("the data folder of this node is new"), "{message}");
     drop(nodes);
+    // The node finds that the quorum was started before, reports that, and ends.
+    ends_with_message(&quorum, follower, "the data folder of this node is new").await;
     write_some(&mut owner, 10).await;
     owner.check_read_through(log.as_ref()).await;
 }

@@ -16,7 +16,7 @@ use crate::support::wait::{until, until_true};
 async fn start(name: &'static str, shape: Shape, quota: [&str; 2]) -> (Plane, Cluster, Cluster) {
     let plane = Plane::start(name, shape).await;
     set(&plane, quota);
-    plane.shell.succeeds(&["tenant", "create", "other"]);
+    plane.tenure("tenant create other");
     let flags = ["--mode", "standalone", "--replicas", "2"];
     let (shop, neighbour) = (
         plane.shell.create("shop", &flags),
@@ -164,10 +164,7 @@ async fn above_a_rate_clients_are_slowed_down_and_then_refused_and_a_neighbour_i
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_quota_of_stored_bytes_shortens_restore_windows_and_then_refuses_clusters_but_never_a_write() {
-    let shape = Shape {
-        snapshot_after_bytes: Some(64 << 20),
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_snapshots_after(64 << 20);
     let (plane, shop, neighbour) = start("quota_stored", shape, ["--stored-max", "1MiB"]).await;
     let shells = [plane.shell.clone(), plane.shell.for_tenant("other")];
     let mut clients = [connect(&shop).await.unwrap(), connect(&neighbour).await.unwrap()];
@@ -180,13 +177,7 @@ async fn the_quota_of_stored_bytes_shortens_restore_windows_and_then_refuses_clu
             shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
         }
     };
-    let window = |shell: usize| {
-        let shown: tenure_admin::ClusterChange = shells[shell].json(&["cluster", "show", "shop"]);
-        let mut conditions = shown.cluster.conditions.into_iter();
-        conditions
-            .find(|condition| condition.kind == ConditionType::RestoreWindowKept)
-            .unwrap()
-    };
+    let window = |shell: usize| shells[shell].condition("shop", ConditionType::RestoreWindowKept);
     for _ in 0..4 {
         save(128 << 10).await;
     }
@@ -222,8 +213,7 @@ async fn old_ports_stay_closed_and_count_for_their_tenant_until_it_takes_them_or
     );
     let delete = |plane: &Plane, name| plane.shell.succeeds(&["cluster", "delete", name, "--yes", "--wait"]);
     delete(&plane, "shop");
-    plane.kill_control().await;
-    plane.restart_control().await;
+    plane.crash_control().await;
     until_true("all nodes are back", async || {
         plane.data.nodes().into_iter().all(|node| plane.is_connected(node))
     })
@@ -231,7 +221,7 @@ async fn old_ports_stay_closed_and_count_for_their_tenant_until_it_takes_them_or
     other.create("next", &flags);
     assert!(shop.is_closed().await && is_closed(shop.url_address()).await);
     assert_eq!(used(&plane, Quota::Ports), 4);
-    assert_eq!(plane.shell.succeeds(&["port", "list"]).matches("shop").count(), 4);
+    assert_eq!(plane.tenure("port list").matches("shop").count(), 4);
 
     let heir = plane.shell.create("heir", &flags);
     assert_eq!(heir.url_address(), shop.url_address());

@@ -6,7 +6,6 @@ mod keep;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -23,7 +22,8 @@ use tenure_devcluster::{Ports, Process};
 use crate::support::control_plane::FIXED_PORTS;
 use crate::support::control_plane::cluster::Cluster;
 use crate::support::control_plane::command_line::{CommandLine, CommandOutput};
-use crate::support::wait::{TIMEOUT, until, until_true};
+use crate::support::server;
+use crate::support::wait::{TIMEOUT, until_true};
 
 /// Folder with a folder for each release.
 const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases");
@@ -127,8 +127,8 @@ async fn recovers_from_its_backup(mut platform: Unpacked) {
     let shell = platform.shell();
     fs::remove_dir_all(data).unwrap();
     platform.start(&LOG_NODES).await;
-    let mut recover = platform.server("recover", CONTROL);
-    let recovered = CommandOutput::of(recover.arg("--recovery-key").arg(key).output().unwrap());
+    let mut recover = server::command("recover", &platform.path(CONTROL));
+    let recovered = CommandOutput::of_command(recover.arg("--recovery-key").arg(key));
     assert_eq!(recovered.code, Some(0), "{recovered:?}");
     // No data node runs, from which the control plane could adopt what it lacks.
     platform.start(&[CONTROL]).await;
@@ -166,23 +166,11 @@ impl Unpacked {
         self.folder.path().join(name)
     }
 
-    /// Returns a subcommand of `tenure server` with the configuration of a node.
-    fn server(&self, subcommand: &str, node: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tenure"));
-        command
-            .args(["server", subcommand, "--config"])
-            .env_remove("TENURE_LOG");
-        command.arg(self.path(node).join("config.toml"));
-        command
-    }
-
     /// Starts nodes, and waits until they serve.
     async fn start(&mut self, nodes: &[&str]) {
         for node in nodes {
-            let mut command = self.server(node.split('-').next().unwrap(), node);
-            command.arg(format!("--die-with-parent={}", std::process::id()));
-            let process = Process::start(node, command, &self.path(node).join("output.log"));
-            self.processes.push(process.unwrap());
+            let role = node.split('-').next().unwrap();
+            self.processes.push(server::start(node, role, &self.path(node)));
         }
         // Each data node first compiles the plugins, which is slow in a build for tests.
         let ready = self.processes.iter().map(|process| process.wait_ready(TIMEOUT * 5));
@@ -270,14 +258,10 @@ async fn ask_all(cluster: &Cluster, is_standalone: bool, commands: Vec<Vec<Strin
         replies
     }
     if is_standalone {
-        ask(connect(cluster, cluster.url_address()).await, commands).await
+        ask(cluster.at_url().await, commands).await
     } else {
         ask(cluster.client().await, commands).await
     }
-}
-
-async fn connect(cluster: &Cluster, address: SocketAddr) -> redis::aio::MultiplexedConnection {
-    until("the cluster serves", async || cluster.connection_to(address).await.ok()).await
 }
 
 async fn acquire_lock(cluster: &Cluster, key: &str) -> u64 {

@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncCommands, cmd};
+use tenure_admin::{Replica, ReplicaRole};
 
-use crate::support::control_plane::cluster::{Cluster, is_closed, read_only};
+use crate::support::control_plane::cluster::{Cluster, address_of, is_closed, read_only};
 use crate::support::control_plane::{Plane, Shape};
 use crate::support::wait::{TIMEOUT, until, until_true};
 
@@ -35,7 +36,7 @@ async fn wait_counts_only_replicas_from_which_the_write_can_be_read() {
     plane.data.restart(other).await.unwrap();
     assert_eq!(wait(&mut client, 2, 0).await, 2);
 
-    plane.shell.succeeds(&["cluster", "failover", "shop", "--wait"]);
+    plane.tenure("cluster failover shop --wait");
     read_after_wait(&shop).await;
 }
 
@@ -67,9 +68,7 @@ async fn a_replica_that_is_moved_away_has_each_awaited_write_until_it_closes() {
 async fn the_reader_url_leads_to_the_primary_only_while_there_is_no_replica() {
     let mut plane = Plane::start("reader", Shape::default()).await;
     let shop = plane.create_standalone("shop", 1);
-    plane
-        .shell
-        .succeeds(&["cluster", "update", "shop", "--reader", "on", "--wait"]);
+    plane.tenure("cluster update shop --reader on --wait");
     let url = reader_address(&plane);
     let mut writer = shop.connection_to(shop.url_address()).await.unwrap();
     let mut reader = reader_at(&shop, url, "slave").await;
@@ -92,7 +91,7 @@ async fn the_reader_url_leads_to_the_primary_only_while_there_is_no_replica() {
     }
 
     let (old_primary, _) = plane.primary("shop").await;
-    plane.shell.succeeds(&["cluster", "failover", "shop", "--wait"]);
+    plane.tenure("cluster failover shop --wait");
     until_closed(reader).await;
     let reader = reader_at(&shop, url, "slave").await;
     plane.data.kill(old_primary).await.unwrap();
@@ -103,42 +102,28 @@ async fn the_reader_url_leads_to_the_primary_only_while_there_is_no_replica() {
 
     let reader = reader_at(&shop, url, "slave").await;
     assert_eq!(reader_address(&plane), url);
-    plane
-        .shell
-        .succeeds(&["cluster", "update", "shop", "--reader", "off", "--wait"]);
+    plane.tenure("cluster update shop --reader off --wait");
     until_closed(reader).await;
     until_true("the port is closed", async || is_closed(url).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_reader_wakes_its_cluster_and_keeps_its_connection() {
-    let shape = Shape {
-        snapshot_after_bytes: Some(1 << 20),
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_snapshots_after(1 << 20);
     let plane = Plane::start("reader-sleep", shape).await;
     let shop = plane.shell.create("shop", &["--mode", "standalone", "--reader", "on"]);
     let mut writer = shop.connection_to(shop.url_address()).await.unwrap();
     let () = writer.set("k", "v").await.unwrap();
     let mut reader = reader_at(&shop, reader_address(&plane), "slave").await;
-    plane
-        .shell
-        .succeeds(&["cluster", "update", "shop", "--sleep-after", "2s", "--wait"]);
-    until_true("the cluster sleeps", async || {
-        plane
-            .shard("shop")
-            .replicas
-            .iter()
-            .all(|replica| replica.role == tenure_admin::ReplicaRole::Asleep)
-    })
-    .await;
+    plane.tenure("cluster update shop --sleep-after 2s --wait");
+    let is_asleep = |replica: &Replica| replica.role == ReplicaRole::Asleep;
+    plane.until_all_replicas("shop", "the cluster sleeps", is_asleep).await;
     assert_eq!(reader.get::<_, String>("k").await.unwrap(), "v");
 }
 
 fn reader_address(plane: &Plane) -> SocketAddr {
-    let url = plane.shell.succeeds(&["cluster", "url", "shop", "--reader"]);
-    let (_, port) = url.trim_end().trim_end_matches("/0").rsplit_once(':').unwrap();
-    SocketAddr::from(([127, 0, 0, 1], port.parse().unwrap()))
+    let url = plane.tenure("cluster url shop --reader");
+    address_of(url.trim_end())
 }
 
 /// Returns a connection at the reader URL to a node with this role. Checks that it can't write.
@@ -163,10 +148,7 @@ async fn until_closed(mut reader: MultiplexedConnection) {
 }
 
 async fn read_after_wait(cluster: &Cluster) {
-    let mut client = until("the URL answers", async || {
-        cluster.connection_to(cluster.url_address()).await.ok()
-    })
-    .await;
+    let mut client = cluster.at_url().await;
     let mut readers = Vec::new();
     for address in &cluster.addresses {
         readers.push(read_only(cluster, *address).await);

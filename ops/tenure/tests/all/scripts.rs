@@ -9,7 +9,6 @@ use redis::aio::ConnectionLike;
 use redis::{Value, cmd};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tenure_compat::seeds;
-use tenure_devcluster::Profile;
 use tenure_types::NodeId;
 
 use crate::support::control_plane::{Plane, Shape, TENANT};
@@ -44,10 +43,7 @@ fn compilers(plane: &Plane, node: NodeId) -> Vec<u32> {
 
 #[tokio::test]
 async fn code_that_ends_the_compiler_is_an_error_and_ends_no_node() {
-    let shape = Shape {
-        profile: Profile::Conservative,
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_long_leases();
     let plane = Plane::start("hostile_code", shape).await;
     let cluster = plane.create("shop", 2);
     let (node, replica) = plane.primary("shop").await;
@@ -101,11 +97,7 @@ async fn loaded_scripts_and_their_flush_survive_failovers_and_restarts() {
         cluster.connection_to(replica.address.parse().unwrap()).await.unwrap()
     };
     let fail_over = async |plane: &Plane| {
-        let (before, _) = plane.primary("shop").await;
-        plane
-            .shell
-            .succeeds(&["cluster", "failover", "shop", "--shard", "0001"]);
-        plane.primary_after("shop", before).await;
+        plane.fail_over("shop").await;
         connect(plane).await
     };
     let first = &mut connect(&plane).await;
@@ -119,9 +111,7 @@ async fn loaded_scripts_and_their_flush_survive_failovers_and_restarts() {
 
     let first = &mut fail_over(&plane).await;
     assert!(ask(first, &["EVALSHA", &flushed, "0"]).await.starts_with("NOSCRIPT"));
-    plane.data.kill_all().await.unwrap();
-    plane.data.launch_all().unwrap();
-    plane.data.wait_all_ready().await.unwrap();
+    plane.crash_data().await;
     let client = &mut cluster.client().await;
     until_true("a restarted node runs the script", async || {
         cmd("EVALSHA")
@@ -135,15 +125,12 @@ async fn loaded_scripts_and_their_flush_survive_failovers_and_restarts() {
 
 #[tokio::test]
 async fn the_operator_turns_the_scripts_of_one_tenant_off_and_on() {
-    let shape = Shape {
-        data_nodes: 1,
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_data_nodes(1);
     let mut plane = Plane::start("scripts_off", shape).await;
     let cluster = plane.create("shop", 0);
     let client = &mut cluster.client().await;
     assert_eq!(ask(client, &["FUNCTION", "LOAD", LIBRARY]).await, "shop");
-    plane.shell.succeeds(&["tenant", "create", "other"]);
+    plane.tenure("tenant create other");
     let other = plane.shell.create("shop", &["--replicas", "0", "--tenant", "other"]);
     let call = ["FCALL", "seven", "1", "key"];
 

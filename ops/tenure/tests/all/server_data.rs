@@ -3,17 +3,14 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
 
 use tenure_devcluster::{DataNodes, DataNodesOptions, LogNodes, LogNodesOptions, State};
 use tenure_types::NodeId;
 use tokio::net::TcpStream;
-use tokio::time::sleep;
 
 use crate::support::fixed_cluster::FixedCluster;
 use crate::support::wait::until_true;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const BINARY: &str = env!("CARGO_BIN_EXE_tenure");
 const NODE: NodeId = NodeId::new(1);
 
@@ -75,9 +72,7 @@ async fn a_node_is_not_ready_before_the_log_is_available() {
     nodes.launch(NODE).unwrap();
     until_started(&nodes).await;
     // Its port is open already.
-    while TcpStream::connect(&address).await.is_err() {
-        sleep(POLL_INTERVAL).await;
-    }
+    until_true("it listens", async || TcpStream::connect(address).await.is_ok()).await;
     assert_eq!(nodes.process(NODE).unwrap().state(), State::Starting);
     log.launch_all().unwrap();
     nodes.wait_ready(NODE).await.unwrap();

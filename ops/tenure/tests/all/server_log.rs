@@ -13,6 +13,7 @@ use tenure_devcluster::{LogNodes, LogNodesOptions, State};
 use tenure_types::NodeId;
 use tokio::net::TcpStream;
 
+use crate::support::server;
 use crate::support::wait::TIMEOUT;
 
 const NODE: NodeId = NodeId::new(1);
@@ -159,10 +160,7 @@ async fn an_empty_folder_without_a_bootstrap_file_is_refused() {
 async fn a_second_process_on_one_folder_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let quorum = LogNodes::start(one(folder.path())).await.unwrap();
-    let mut second = Command::new(env!("CARGO_BIN_EXE_tenure"));
-    second
-        .args(["server", "log", "--config"])
-        .arg(folder.path().join("log-1/config.toml"));
+    let mut second = server::command("log", &folder.path().join("log-1"));
     let output = second.output().unwrap();
     let message = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{message}");

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncCommands, cmd};
-use tenure_admin::{ClusterChange, ConditionStatus, ConditionType, List, ReplicaRole, Usage};
+use tenure_admin::{ClusterChange, ConditionStatus, ConditionType, List, Replica, ReplicaRole, Usage};
 use tenure_devcluster::Fleet;
 use tenure_types::NodeId;
 
 use crate::support::control_plane::cluster::{Cluster, check_keys, write_keys};
 use crate::support::control_plane::load::Load;
-use crate::support::control_plane::{Plane, Shape, edit_config, node_of};
+use crate::support::control_plane::{Plane, Shape, node_of};
 use crate::support::wait::{until, until_true};
 
 const SLEEPY: [&str; 2] = ["--sleep-after", "1s"];
@@ -40,13 +40,6 @@ async fn released(plane: &Plane, stream: &str) -> NodeId {
     .await
 }
 
-async fn at_url(cluster: &Cluster) -> MultiplexedConnection {
-    until("the URL answers", async || {
-        cluster.connection_to(cluster.url_address()).await.ok()
-    })
-    .await
-}
-
 /// Reads a key with a single attempt, and prints how long that took.
 async fn first_get(client: &mut MultiplexedConnection, when: &str) {
     let began = Instant::now();
@@ -59,7 +52,7 @@ async fn a_cluster_wakes_for_its_first_get_also_without_the_control_plane_and_it
     let plane = Plane::start("sleep", shape()).await;
     let flags = [&SLEEPY[..], &["--mode", "standalone", "--replicas", "2"]].concat();
     let cluster = plane.shell.create("shop", &flags);
-    let mut pooled = at_url(&cluster).await;
+    let mut pooled = cluster.at_url().await;
     for batch in 0..10 {
         let pairs = Vec::from_iter((0..1000).map(|key| (format!("key:{}", batch * 1000 + key), "v".repeat(1000))));
         let () = pooled.mset(&pairs).await.unwrap();
@@ -79,7 +72,7 @@ async fn a_cluster_wakes_for_its_first_get_also_without_the_control_plane_and_it
         list.items.iter().any(|snapshot| snapshot.keys >= 9_000)
     })
     .await;
-    for client in [&mut pooled, &mut at_url(&cluster).await] {
+    for client in [&mut pooled, &mut cluster.at_url().await] {
         let () = cmd("PING").query_async(client).await.unwrap();
         let info: String = cmd("INFO").query_async(client).await.unwrap();
         assert!(info.contains("asleep:1") && info.contains("role:master"), "{info}");
@@ -98,12 +91,12 @@ async fn a_cluster_wakes_for_its_first_get_also_without_the_control_plane_and_it
 
     let last = released(&plane, &shard.stream).await;
     plane.data.kill(last).await.unwrap();
-    first_get(&mut at_url(&cluster).await, "after kill -9 of the last primary").await;
+    first_get(&mut cluster.at_url().await, "after kill -9 of the last primary").await;
     let last = released(&plane, &shard.stream).await;
     let mut pool = Vec::new();
     // The kernel chooses the node that forwards each of them, and those of the frozen one hang.
     for _ in 0..24 {
-        pool.push(at_url(&cluster).await);
+        pool.push(cluster.at_url().await);
     }
     plane.data.pause(last).unwrap();
     let pings = pool
@@ -112,7 +105,7 @@ async fn a_cluster_wakes_for_its_first_get_also_without_the_control_plane_and_it
     let closed = futures::future::select_all(pings).await.0.unwrap_err();
     assert!(closed.is_connection_dropped() && !closed.is_timeout(), "{closed}");
     // The frozen node still listens on the same address, so every second attempt hangs.
-    let attempts = (0..24).map(|_| Box::pin(at_url(&cluster)));
+    let attempts = (0..24).map(|_| Box::pin(cluster.at_url()));
     let mut client = futures::future::select_all(attempts).await.0;
     first_get(&mut client, "with the next one frozen").await;
     plane.data.resume(last).unwrap();
@@ -120,14 +113,7 @@ async fn a_cluster_wakes_for_its_first_get_also_without_the_control_plane_and_it
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sleeping_waking_writes_and_kills_race_and_lose_nothing() {
-    let mut plane = Plane::start(
-        "sleep-race",
-        Shape {
-            log_nodes: 3,
-            ..shape()
-        },
-    )
-    .await;
+    let mut plane = Plane::start("sleep-race", shape().with_log_nodes(3)).await;
     let cluster = plane
         .shell
         .create("shop", &[&SLEEPY[..], &["--replicas", "1"]].concat());
@@ -223,17 +209,14 @@ async fn a_cluster_that_sleeps_can_be_moved_forked_changed_and_resharded() {
     plane.start_data().await;
     let usage: List<Usage> = plane.shell.json(&["usage", "--from", "1h ago", "--cluster", "twin"]);
     assert!(usage.items.iter().any(|usage| usage.memory_byte_hours > 0), "{usage:?}");
-    plane.shell.succeeds(&["cluster", "delete", "twin", "--yes", "--wait"]);
+    plane.tenure("cluster delete twin --yes --wait");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_whose_memory_was_given_away_moves_to_wake() {
     let mut plane = Plane::without_data_nodes("sleep-overcommit", Shape::default()).await;
-    plane.kill_control().await;
-    edit_config(&plane.control, plane.control.id(), |config| {
-        config.insert("limits".to_owned(), toml::toml!(sleep_overcommit = 8).into());
-    });
-    plane.restart_control().await;
+    let limits = toml::toml!(sleep_overcommit = 8);
+    plane.configure_control("limits", limits).await;
     let [first, second] = [1, 2].map(NodeId::new);
     for node in [first, second] {
         plane.edit_config(node, |config| {
@@ -244,13 +227,13 @@ async fn a_cluster_whose_memory_was_given_away_moves_to_wake() {
     plane.data.restart(first).await.unwrap();
     let alone = ["--mode", "standalone", "--replicas", "0"];
     let sleeper = plane.shell.create("sleeper", &[&SLEEPY[..], &alone].concat());
-    let () = at_url(&sleeper).await.set("k", "v").await.unwrap();
+    let () = sleeper.at_url().await.set("k", "v").await.unwrap();
     asleep(&plane, "sleeper").await;
     plane.shell.create("neighbour", &alone);
 
     // The connection ends when the cluster has moved, and libraries then repeat the command.
     let reading = until("the key is read", async || {
-        at_url(&sleeper).await.get::<_, String>("k").await.ok()
+        sleeper.at_url().await.get::<_, String>("k").await.ok()
     });
     let making_room = async {
         until_true("the cluster shows why it can't wake", async || {
@@ -261,12 +244,8 @@ async fn a_cluster_whose_memory_was_given_away_moves_to_wake() {
         plane.data.restart(second).await.unwrap();
     };
     assert_eq!(tokio::join!(reading, making_room).0, "v");
-    until_true("it has left the full node", async || {
-        plane
-            .shard("sleeper")
-            .replicas
-            .iter()
-            .all(|replica| node_of(&replica.node) == second)
-    })
-    .await;
+    let has_left = |replica: &Replica| node_of(&replica.node) == second;
+    plane
+        .until_all_replicas("sleeper", "it has left the full node", has_left)
+        .await;
 }

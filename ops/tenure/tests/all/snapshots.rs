@@ -9,8 +9,8 @@ use std::time::SystemTime;
 
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::cluster_async::ClusterConnection;
-use redis::{Value, cmd, pipe};
-use tenure_admin::{ConditionType, List, LogGroups, Snapshot};
+use redis::{AsyncCommands, Value, cmd, pipe};
+use tenure_admin::{ConditionType, List, Snapshot};
 use tenure_devcluster::Profile;
 use tenure_proxies::{Direction, Flow, Seen};
 use tenure_types::{Lsn, StreamId};
@@ -18,19 +18,16 @@ use tenure_types::{Lsn, StreamId};
 use crate::support::control_plane::cluster::{check_keys, lacks_keys, read_only, write_keys};
 use crate::support::control_plane::load::Load;
 use crate::support::control_plane::{Plane, Shape, TENANT};
-use crate::support::redis_server::{Data, RedisServer, data_of, program};
+use crate::support::redis_server::{Data, RedisServer, data_of, redis_8, valkey_9};
 use crate::support::s3_server::S3Server;
-use crate::support::wait::{until, until_true};
+use crate::support::wait::until_true;
 use crate::support::write_history::{History, IN_FLIGHT, text_of};
 
 const KEYS: usize = 3000;
 
 /// Returns a platform that makes snapshots often, so that the log is trimmed early.
 fn shape() -> Shape {
-    Shape {
-        snapshot_after_bytes: Some(64 << 10),
-        ..Shape::default()
-    }
+    Shape::default().with_snapshots_after(64 << 10)
 }
 
 /// Writes strings, numbers, hashes, sorted sets, lists and sets, some of them with an expiry.
@@ -89,9 +86,9 @@ async fn redis_loads_snapshots_and_the_log_is_trimmed_below_the_second_newest() 
     let shop = plane.shell.create("shop", &["--shards", "2", "--replicas", "1"]);
     let client = shop.client().await;
     fill(&client, 0..KEYS / 2).await;
-    plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    plane.tenure("snapshot create shop --wait");
     fill(&client, KEYS / 2..KEYS).await;
-    plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    plane.tenure("snapshot create shop --wait");
     let here = data_of(&client, (0..KEYS).map(|number| format!("key:{number}"))).await;
     assert_eq!(here.len(), KEYS);
     let there = as_redis_loads_it(&plane, "shop").await;
@@ -105,9 +102,7 @@ async fn redis_loads_snapshots_and_the_log_is_trimmed_below_the_second_newest() 
         .await;
     }
     // After a restart, the nodes have only the data from the log and the object store.
-    plane.data.kill_all().await.unwrap();
-    plane.data.launch_all().unwrap();
-    plane.data.wait_all_ready().await.unwrap();
+    plane.crash_data().await;
     let again = data_of(&shop.client().await, (0..KEYS).map(|number| format!("key:{number}"))).await;
     assert!(here == again, "other data came back");
 }
@@ -141,12 +136,7 @@ async fn a_restored_cluster_has_all_writes_acknowledged_before_and_none_sent_aft
     let fork = plane.shell.fork("shop", "twin");
     history.check(&fork.client().await, SystemTime::now()).await;
     let mut client = fork.client().await;
-    let () = cmd("SET")
-        .arg("only:here")
-        .arg(1)
-        .query_async(&mut client)
-        .await
-        .unwrap();
+    let () = client.set("only:here", 1).await.unwrap();
     let mut client = shop.client().await;
     let found: Option<u64> = cmd("GET").arg("only:here").query_async(&mut client).await.unwrap();
     assert_eq!(found, None);
@@ -193,12 +183,7 @@ async fn a_full_archive_shortens_the_restore_window_and_says_so() {
         .shell
         .create("shop", &["--replicas", "0", "--archive-max", "1MiB"]);
     let (mut client, began) = (shop.client().await, SystemTime::now());
-    let window = || {
-        let mut conditions = plane.show("shop").cluster.conditions.into_iter();
-        conditions
-            .find(|one| one.kind == ConditionType::RestoreWindowKept)
-            .unwrap()
-    };
+    let window = || plane.shell.condition("shop", ConditionType::RestoreWindowKept);
     assert_eq!(window().reason, "ArchiveFits");
     // Random enough not to be compressed.
     let value = |round: u64| -> Vec<u8> {
@@ -206,13 +191,8 @@ async fn a_full_archive_shortens_the_restore_window_and_says_so() {
         (0..50_000).flat_map(|at| word(at).to_le_bytes()).collect()
     };
     for round in 0..5 {
-        let () = cmd("SET")
-            .arg("key")
-            .arg(value(round))
-            .query_async(&mut client)
-            .await
-            .unwrap();
-        plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+        let () = client.set("key", value(round)).await.unwrap();
+        plane.tenure("snapshot create shop --wait");
     }
     until_true("an event says so", async || {
         plane
@@ -243,29 +223,21 @@ async fn another_snapshotter_continues_after_a_kill_and_a_node_starts_from_s3() 
         return;
     };
     server.make_bucket("snapshots");
-    let shape = Shape {
-        data_nodes: 1,
-        ..shape()
-    };
+    let shape = shape().with_data_nodes(1);
     let mut plane = Plane::without_data_nodes("s3", shape).await;
     let store = plane.store_snapshots_in("snapshots", server.address).await;
     plane.start_nodes().await;
     let shop = plane.create("shop", 0);
     let mut client = shop.client().await;
     write_keys(&client, 0..10).await;
-    plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    plane.tenure("snapshot create shop --wait");
 
     // The value is archived first, and then written to a snapshot. The store has a part of the snapshot when the snapshotter dies.
     let large = "x".repeat(LARGE_BYTES);
-    let () = cmd("SET")
-        .arg("large")
-        .arg(&large)
-        .query_async(&mut client)
-        .await
-        .unwrap();
+    let () = client.set("large", &large).await.unwrap();
     write_keys(&client, 10..20).await;
     plane.kill_snapshotter_at(LARGE_BYTES as u64 * 3 / 2, &store).await;
-    plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    plane.tenure("snapshot create shop --wait");
     let stream = plane.shard("shop").stream;
     until_true("the log is trimmed", async || {
         plane.stream(&stream).await.unwrap().description.trim >= Lsn::new(1)
@@ -287,17 +259,12 @@ async fn writes_continue_without_the_object_store_and_snapshots_afterwards() {
         return;
     };
     server.make_bucket("snapshots");
-    let shape = Shape {
-        data_nodes: 1,
-        // So that no lease expires because this machine is busy.
-        profile: Profile::Conservative,
-        ..shape()
-    };
+    let shape = shape().with_data_nodes(1).with_long_leases();
     let mut plane = Plane::without_data_nodes("cut", shape).await;
     let store = plane.store_snapshots_in("snapshots", server.address).await;
     plane.start_nodes().await;
     let shop = plane.create("shop", 0);
-    plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    plane.tenure("snapshot create shop --wait");
 
     let load = Load::start(&shop).await;
     load.reset_statistics();
@@ -310,7 +277,7 @@ async fn writes_continue_without_the_object_store_and_snapshots_afterwards() {
     load.wait_for_writes(300).await;
     assert_eq!(load.refusals(), BTreeMap::new());
     store.heal();
-    plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    plane.tenure("snapshot create shop --wait");
 
     let (owner, _) = plane.primary("shop").await;
     plane.data.kill(owner).await.unwrap();
@@ -348,8 +315,7 @@ async fn stream_and_fields(client: &mut impl ConnectionLike) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn data_comes_from_redis_8_and_leaves_for_valkey_9_and_redis_8() {
-    let redis = program("TENURE_REDIS_8_SERVER", "redis-server 8.8");
-    let Some((redis, valkey)) = redis.zip(program("TENURE_VALKEY_SERVER", "valkey-server 9.1")) else {
+    let Some((redis, valkey)) = redis_8().zip(valkey_9()) else {
         return;
     };
     let original = RedisServer::start(&redis, None).await;
@@ -417,7 +383,7 @@ async fn without_the_object_store_no_write_fails_until_the_log_is_full() {
     };
     let plane = Plane::start("storeless", shape).await;
     let shop = plane.create("shop", 0);
-    plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    plane.tenure("snapshot create shop --wait");
     let load = Load::start(&shop).await;
     load.reset_statistics();
     // A file in place of the folder makes every access fail.
@@ -463,41 +429,24 @@ async fn fill_the_log(client: &mut MultiplexedConnection, load: &Load) -> Vec<St
 /// One log node is paused while the others acknowledge writes, which are also in a snapshot. Then those writes are lost for good.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_cluster_continues_without_the_writes_that_the_last_log_node_lacks() {
-    let shape = Shape {
-        log_nodes: 3,
-        ..shape()
-    };
+    let shape = shape().with_log_nodes(3);
     let mut plane = Plane::start("survivor", shape).await;
     let shop = plane.create("shop", 1);
     let client = shop.client().await;
     for batches in [0..10, 10..20] {
         write_keys(&client, batches).await;
-        plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+        plane.tenure("snapshot create shop --wait");
     }
-    let leader = until("the log has a leader", async || {
-        let log: LogGroups = plane.shell.json(&["log", "show"]);
-        log.groups.into_iter().next()?.leader
-    })
-    .await;
-    let mut nodes = plane.log.nodes().into_iter();
-    let survivor = nodes.find(|node| plane.log.name(*node) != leader).unwrap();
+    let survivor = plane.log_follower().await;
     let stream = plane.shard("shop").stream;
     let remaining = plane.has_all(survivor, &stream).await;
     plane.log.pause(survivor).unwrap();
     write_keys(&client, 20..30).await;
-    plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    plane.tenure("snapshot create shop --wait");
     plane.log.kill_all().await.unwrap();
 
-    let config = plane.log.folder(survivor).unwrap().join("config.toml");
-    let recover = [
-        "log",
-        "recover",
-        "--unsafe",
-        "--yes",
-        "--config",
-        config.to_str().unwrap(),
-    ];
-    let output = plane.shell.succeeds(&recover);
+    let config = plane.log.config_file(survivor).unwrap();
+    let output = plane.tenure(&format!("log recover --unsafe --yes --config {}", config.display()));
     let shard = output
         .lines()
         .find(|line| line.contains(&stream))
@@ -528,14 +477,12 @@ async fn a_cluster_continues_without_the_writes_that_the_last_log_node_lacks() {
     }
 
     // The snapshot with lost writes does not prevent new ones.
-    plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    plane.tenure("snapshot create shop --wait");
     let bits = stream.parse::<StreamId>().unwrap().to_bits();
     let folder = plane.snapshots().join(format!("v1/streams/{bits:016x}/snapshots"));
     let mut files = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
     assert!(files.any(|file| file.extension().is_some_and(|end| end == "lost")));
-    plane.data.kill_all().await.unwrap();
-    plane.data.launch_all().unwrap();
-    plane.data.wait_all_ready().await.unwrap();
+    plane.crash_data().await;
     let client = shop.client().await;
     check_keys(&client, (0..20).chain(30..40)).await;
     assert!(lacks_keys(&client, 20..30).await);

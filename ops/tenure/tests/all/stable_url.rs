@@ -6,16 +6,13 @@
 //! `tests/clients/install.sh` installs the libraries. If they are missing, a message says so; with `CI=true`, the test fails.
 
 use std::collections::BTreeSet;
-use std::env;
-use std::io::{self, Write};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 
 use redis::aio::MultiplexedConnection;
 use redis::{InfoDict, cmd, pipe};
-use tenure_admin::ReplicaRole;
+use tenure_admin::{Replica, ReplicaRole};
 use tenure_types::NodeId;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
@@ -25,6 +22,7 @@ use crate::certificates::join;
 use crate::support::control_plane::cluster::Cluster;
 use crate::support::control_plane::load::Load;
 use crate::support::control_plane::{Plane, Shape, node_of};
+use crate::support::skip;
 use crate::support::wait::{until, until_true};
 
 /// Number of increments, jobs and messages by which a client shows that it goes on.
@@ -50,22 +48,17 @@ async fn clients_without_cluster_support_go_on_after_every_change_of_the_primary
     let url = plane.create_standalone("shop", 1).stable_url;
     let (clients, _) = libraries.start_all(&url, &plane).await;
 
-    let (first, _) = plane.primary("shop").await;
-    plane
-        .shell
-        .succeeds(&["cluster", "failover", "shop", "--shard", "0001"]);
-    let (second, _) = plane.primary_after("shop", first).await;
+    let (second, _) = plane.fail_over("shop").await;
     go_on(&clients, "a planned failover").await;
 
     plane.data.kill(second).await.unwrap();
     let (third, _) = plane.primary_after("shop", second).await;
     go_on(&clients, "the node of the primary was killed").await;
 
-    until_true("the lost replica is replaced", async || {
-        let mut replicas = plane.shard("shop").replicas.into_iter();
-        replicas.any(|replica| replica.role == ReplicaRole::Replica)
-    })
-    .await;
+    let follows = |replica: &Replica| replica.role == ReplicaRole::Replica;
+    plane
+        .until_replica("shop", "the lost replica is replaced", follows)
+        .await;
     plane.data.kill(third).await.unwrap();
     plane.primary_after("shop", third).await;
     go_on(&clients, "the node of the next primary was killed").await;
@@ -113,11 +106,7 @@ async fn change_as_planned(rounds: usize) {
         .find(|node| !hosts.contains(node))
         .unwrap();
     for _ in 0..rounds {
-        let (before, _) = plane.primary("shop").await;
-        plane
-            .shell
-            .succeeds(&["cluster", "failover", "shop", "--shard", "0001"]);
-        plane.primary_after("shop", before).await;
+        plane.fail_over("shop").await;
         go_on(&clients, "a planned failover").await;
         stop_and_restart(&mut plane, forwarder, &clients).await;
     }
@@ -127,12 +116,7 @@ async fn change_as_planned(rounds: usize) {
     let errors = || clients.iter().flat_map(Client::errors).collect::<Vec<_>>();
     assert_eq!(errors(), Vec::<String>::new());
     // An increment that counted twice leaves a gap, and so does a job that was popped for nobody.
-    let last = *all.lock().unwrap().values.last().unwrap();
-    until_true("every value has come back as a job", async || {
-        (1..=last).all(|value| all.lock().unwrap().jobs.contains(&value))
-    })
-    .await;
-    println!("{last} increments and jobs");
+    until_all_jobs_are_back(&all).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -140,7 +124,7 @@ async fn changes_of_a_cluster_give_no_error_and_lose_no_write() {
     let Some(libraries) = Libraries::find() else { return };
     let plane = Plane::start("changed_cluster", Shape::default()).await;
     let mut shop = plane.create_standalone("shop", 1);
-    let address = address_of(&shop.stable_url);
+    let address = shop.url_address();
     shop.addresses = vec![address];
     let ((clients, _), load) = (
         libraries.start_all(&shop.stable_url, &plane).await,
@@ -148,7 +132,7 @@ async fn changes_of_a_cluster_give_no_error_and_lose_no_write() {
     );
     let mut open = shop.connection_to(address).await.unwrap();
     let run = async |line: &str| {
-        let output = plane.shell.succeeds(&Vec::from_iter(line.split(' ')));
+        let output = plane.tenure(line);
         go_on(&clients, line).await;
         output
     };
@@ -205,14 +189,14 @@ async fn nodes_are_drained_rebalanced_and_removed_without_an_error_or_a_lost_wri
     let Some(libraries) = Libraries::find() else { return };
     let mut plane = Plane::start("moves", Shape::default()).await;
     let mut shop = plane.create_standalone("shop", 1);
-    shop.addresses = vec![address_of(&shop.stable_url)];
+    shop.addresses = vec![shop.url_address()];
     let ((clients, all), load) = (
         libraries.start_all(&shop.stable_url, &plane).await,
         Load::start(&shop).await,
     );
     let run = async |plane: &Plane, line: &str| {
         load.reset_statistics();
-        plane.shell.succeeds(&Vec::from_iter(line.split(' ')));
+        plane.tenure(line);
         go_on(&clients, line).await;
         println!(
             "{line}: longest pause {:?}, refusals {:?}",
@@ -275,17 +259,13 @@ async fn nodes_are_drained_rebalanced_and_removed_without_an_error_or_a_lost_wri
     plane.edit_config(node_of(&next), |config| {
         config["identity"] = toml::toml!(token_file = "join.token").into()
     });
-    let token = plane.shell.succeeds(&["join-token", "create"]);
+    let token = plane.tenure("join-token create");
     join(&mut plane, node_of(&next), &token).await.unwrap();
     until_true("it has joined again", async || plane.is_connected(node_of(&next))).await;
     run(&plane, "node rebalance --wait").await;
     assert!(!show(&plane, &next).replicas.is_empty());
 
-    let last = *all.lock().unwrap().values.last().unwrap();
-    until_true("every value has come back as a job", async || {
-        (1..=last).all(|value| all.lock().unwrap().jobs.contains(&value))
-    })
-    .await;
+    until_all_jobs_are_back(&all).await;
     load.check("moves").await;
 }
 
@@ -306,34 +286,35 @@ async fn cache_during_failovers(rounds: usize) {
     let Some(libraries) = Libraries::find() else { return };
     let plane = Plane::start("caches", Shape::default()).await;
     let cluster = plane.create_standalone("shop", 1);
-    let address = address_of(&cluster.stable_url);
-    let connect = async || until("a connection", async || cluster.connection_to(address).await.ok()).await;
     let increment = async |connection: &mut MultiplexedConnection, counters: usize| {
         let mut all = pipe();
         (0..counters).for_each(|index| _ = all.incr(format!("counter:{index}"), 1));
         all.query_async::<Vec<u64>>(connection).await.ok()
     };
-    let increment_all = async || until("a write", async || increment(&mut connect().await, COUNTERS).await).await;
+    let increment_all = async || {
+        until("a write", async || {
+            increment(&mut cluster.at_url().await, COUNTERS).await
+        })
+        .await
+    };
     increment_all().await;
     let (python, ca) = (libraries.0.join("venv/bin/python"), plane.control.authority());
     let clients = [(python.as_path(), "cache.py"), (Path::new("node"), "cache.js")]
         .map(|(program, script)| libraries.start(program, script, &cluster.stable_url, ca, &Arc::default()));
     for round in 0..=rounds {
         let sum = increment_all().await.iter().sum();
-        follow(&clients, sum, connect().await).await;
+        follow(&clients, sum, cluster.at_url().await).await;
         assert_eq!(clients.iter().flat_map(Client::errors).next(), None);
         let write = async {
             loop {
-                let mut connection = connect().await;
+                let mut connection = cluster.at_url().await;
                 while increment(&mut connection, COUNTERS / 2).await.is_some() {}
             }
         };
         let fail_over = async {
             let (before, _) = plane.primary("shop").await;
             if round < rounds {
-                plane
-                    .shell
-                    .succeeds(&["cluster", "failover", "shop", "--shard", "0001"]);
+                plane.tenure("cluster failover shop --shard 0001");
             } else {
                 plane.data.kill(before).await.unwrap();
             }
@@ -344,7 +325,7 @@ async fn cache_during_failovers(rounds: usize) {
             () = fail_over => {}
         }
     }
-    follow(&clients, increment_all().await.iter().sum(), connect().await).await;
+    follow(&clients, increment_all().await.iter().sum(), cluster.at_url().await).await;
 }
 
 /// Waits until the clients have at least this sum of the counters, and get it from their caches.
@@ -398,9 +379,7 @@ async fn send_large_requests(count: usize) {
     assert!(script.arg(count.to_string()).status().await.unwrap().success());
     assert_eq!(plane.shard("shop").epoch, epoch);
 
-    plane
-        .shell
-        .succeeds(&["cluster", "failover", "shop", "--shard", "0001"]);
+    plane.tenure("cluster failover shop --shard 0001");
     let (_, next) = plane.primary_after("shop", primary).await;
     let mut direct = cluster.connection_to(next.address.parse().unwrap()).await.unwrap();
     assert_eq!(cmd("DBSIZE").query_async(&mut direct).await, Ok(count));
@@ -418,9 +397,9 @@ async fn the_primary_drops_the_clients_behind_a_frozen_node() {
         info.get::<usize>("blocked_clients").unwrap()
     };
     // The nodes share the port, and the kernel chooses one for each client.
-    let (address, mut workers) = (address_of(&cluster.stable_url), JoinSet::new());
+    let mut workers = JoinSet::new();
     for _ in 0..WORKERS {
-        let mut worker = until("a worker connects", async || cluster.connection_to(address).await.ok()).await;
+        let mut worker = cluster.at_url().await;
         workers.spawn(async move { cmd("BRPOP").arg(&["jobs", "0"]).exec_async(&mut worker).await });
     }
     until_true("all workers wait", async || blocked().await == WORKERS).await;
@@ -441,9 +420,14 @@ async fn the_primary_drops_the_clients_behind_a_frozen_node() {
     }
 }
 
-pub(crate) fn address_of(url: &str) -> SocketAddr {
-    let (_, port) = url.trim_end_matches("/0").rsplit_once(':').unwrap();
-    ([127, 0, 0, 1], port.parse().unwrap()).into()
+/// Waits until every value of the counter so far has come back as a job.
+async fn until_all_jobs_are_back(all: &Mutex<All>) {
+    let last = *all.lock().unwrap().values.last().unwrap();
+    until_true("every value has come back as a job", async || {
+        (1..=last).all(|value| all.lock().unwrap().jobs.contains(&value))
+    })
+    .await;
+    println!("{last} increments and jobs");
 }
 
 async fn stop_and_restart(plane: &mut Plane, node: NodeId, clients: &[Client]) {
@@ -530,12 +514,7 @@ impl Libraries {
         if folder.join("installed").exists() {
             return Some(Self(folder));
         }
-        let is_ci = env::var("CI").is_ok_and(|ci| ci == "true");
-        let missing = "run ops/tenure/tests/clients/install.sh to install the client libraries";
-        assert!(!is_ci, "{missing}");
-        // `eprintln!` would not be shown for a test that passes.
-        let _ = writeln!(io::stderr(), "not run: {missing}");
-        None
+        skip("run ops/tenure/tests/clients/install.sh to install the client libraries")
     }
 
     /// Starts a client of each library, and waits until they work.

@@ -8,8 +8,7 @@ use crate::support::shard::Shards;
 use crate::support::wait::{TIMEOUT, until, until_true};
 
 async fn connect(shards: &Shards, node: NodeId) -> MultiplexedConnection {
-    let replica = shards.addresses().iter().position(|(other, _)| *other == node);
-    let mut connection = shards.connection_to(replica.unwrap()).await;
+    let mut connection = shards.connection_at(shards.address_of(node)).await.unwrap();
     connection.set_response_timeout(TIMEOUT);
     connection
 }

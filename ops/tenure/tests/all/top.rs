@@ -1,11 +1,9 @@
 //! `tenure top --once` with a complete platform.
 
-use std::path::Path;
 use std::thread;
 
 use serde_json::Value;
 
-use crate::support::control_plane::command_line::CommandLine;
 use crate::support::platform::{Dev, kill};
 use crate::support::wait::until;
 
@@ -14,9 +12,7 @@ const ONCE: [&str; 4] = ["top", "--once", "--interval", "1"];
 #[tokio::test]
 async fn top_shows_operations_of_clusters_and_processes_that_are_down() {
     let dev = Dev::start(&["--no-tls"]).await;
-    let api = &dev.contract()["api"];
-    let [url, token, ca] = ["url", "token", "ca"].map(|key| api[key].as_str().unwrap().to_owned());
-    let terminal = CommandLine::new(url, token, Path::new(&ca), &dev.folder());
+    let terminal = dev.shell();
 
     let shown: Value = until("top shows all processes, and operations", async || {
         let terminal = terminal.clone();

@@ -100,10 +100,7 @@ async fn after_two_failovers_and_a_restart_of_the_control_plane_usage_is_what_th
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_stop_without_a_control_plane_and_a_deletion_lose_no_request() {
-    let shape = Shape {
-        data_nodes: 1,
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_data_nodes(1);
     let mut plane = Plane::start("usage_stop", shape).await;
     let (shop, mut counted) = (plane.create_standalone("shop", 0), Counted::default());
     let (node, _) = plane.primary("shop").await;
@@ -117,7 +114,7 @@ async fn a_stop_without_a_control_plane_and_a_deletion_lose_no_request() {
     })
     .await;
     counted.load(&shop, 20).await;
-    plane.shell.succeeds(&["cluster", "delete", "shop", "--yes", "--wait"]);
+    plane.tenure("cluster delete shop --yes --wait");
     usage_with(&plane, counted.requests).await;
 
     let show = |flags: &[&str]| plane.shell.succeeds(&[&["usage", "--from", "1h ago"], flags].concat());

@@ -11,13 +11,13 @@ use redis::{ErrorKind, RedisResult};
 use serde_json::Value;
 use tenure_admin::{AuditEntry, ConditionStatus, ConditionType, List};
 use tenure_compat::{AccessFuzzer, Target, seeds};
-use tenure_devcluster::{Process, Profile};
+use tenure_devcluster::Process;
 
 use crate::support::control_plane::cluster::Cluster;
 use crate::support::control_plane::command_line::CommandOutput;
 use crate::support::control_plane::{Plane, Shape};
 use crate::support::platform::Dev;
-use crate::support::redis_server::program;
+use crate::support::redis_server::{program, valkey_9};
 use crate::support::wait::{until, until_true};
 
 const PASSWORD: &str = "a-password-of-ann";
@@ -103,14 +103,10 @@ async fn an_acknowledged_change_holds_on_all_nodes_after_a_failover_and_without_
         "{newest:?}"
     );
 
-    plane
-        .shell
-        .succeeds(&["user", "create", "shop", "brief", "--rules", "+ping", "--expires", "1h"]);
+    plane.tenure("user create shop brief --rules +ping --expires 1h");
     assert_eq!(ask(&mut admin, "ACL SETUSER brief >brief").await, "OK");
     let mut brief = shop.connection_as("brief", "brief", shop.url_address()).await.unwrap();
-    plane
-        .shell
-        .succeeds(&["user", "update", "shop", "brief", "--expires", "3s"]);
+    plane.tenure("user update shop brief --expires 3s");
     until_true("the user has expired", async || {
         ask(&mut brief, "PING").await == "closed"
     })
@@ -143,11 +139,7 @@ async fn an_acknowledged_change_holds_on_all_nodes_after_a_failover_and_without_
 /// The node loses its network to the control plane, but not to its clients or the log. Then it gets `kill -9`, and is frozen.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_node_that_is_cut_off_gets_a_revocation_through_the_log_also_after_a_restart() {
-    let shape = Shape {
-        profile: Profile::Conservative,
-        snapshot_after_bytes: Some(1 << 20),
-        ..Shape::default()
-    };
+    let shape = Shape::default().with_long_leases().with_snapshots_after(1 << 20);
     let mut plane = Plane::without_data_nodes("users-cut-off", shape).await;
     let proxies = plane.proxies().await;
     plane.start_nodes().await;
@@ -161,16 +153,13 @@ async fn a_node_that_is_cut_off_gets_a_revocation_through_the_log_also_after_a_r
     assert_eq!(ask(&mut ann, &format!("AUTH ann {PASSWORD}")).await, "OK");
     assert_eq!(ask(&mut ann, "SET a 1").await, "OK");
     let condition = |plane: &Plane| {
-        let mut conditions = plane.show("shop").cluster.conditions.into_iter();
-        let found = conditions
-            .find(|condition| condition.kind == ConditionType::UsersApplied)
-            .unwrap();
+        let found = plane.shell.condition("shop", ConditionType::UsersApplied);
         (found.status, found.reason)
     };
 
     proxies[&node].refuse();
     proxies[&node].cut().await;
-    plane.shell.succeeds(&["user", "delete", "shop", "ann", "--yes"]);
+    plane.tenure("user delete shop ann --yes");
     assert_eq!(ask(&mut ann, "PING").await, "closed");
     assert_eq!(condition(&plane), (ConditionStatus::False, "NodeCutOff".to_owned()));
     assert_eq!(accepting(&shop, "ann", PASSWORD).await, 0);
@@ -206,7 +195,7 @@ async fn a_node_that_is_cut_off_gets_a_revocation_through_the_log_also_after_a_r
         condition(&plane).0 == ConditionStatus::True
     })
     .await;
-    plane.shell.succeeds(&["user", "delete", "shop", "bob", "--yes"]);
+    plane.tenure("user delete shop bob --yes");
     assert_eq!(accepting(&shop, "bob", "any").await, 0);
     let fork = plane.shell.fork("shop", "fork");
     assert_eq!(
@@ -302,7 +291,7 @@ async fn a_certificate_logs_in_as_the_user_that_it_names_and_a_cluster_can_requi
             .starts_with("NOAUTH")
     );
     assert_eq!(whoami(&ann), "ann");
-    plane.shell.succeeds(&["user", "update", "shop", "ann", "--disable"]);
+    plane.tenure("user update shop ann --disable");
     assert!(whoami(&ann).starts_with("NOAUTH"));
 
     set(&["--off"]);
@@ -433,7 +422,7 @@ async fn vault_creates_rotates_and_revokes_a_login_across_a_failover() {
 /// `TENURE_SEED=7 cargo test -p tenure --test all random_rules` repeats a sequence. See [`seeds`] for longer runs.
 #[tokio::test]
 async fn random_rules_permit_the_same_random_requests_as_in_valkey() {
-    let Some(program) = program("TENURE_VALKEY_SERVER", "valkey-server 9.1") else {
+    let Some(program) = valkey_9() else {
         return;
     };
     let mut seeds = seeds(8).unwrap().peekable();

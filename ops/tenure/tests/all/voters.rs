@@ -7,7 +7,6 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
 
 use tenure_devcluster::{LogNodes, LogNodesOptions};
 use tenure_log::Log;
@@ -15,10 +14,8 @@ use tenure_types::NodeId;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::support::quorum::owner::{Owner, stream};
-use crate::support::quorum::{Quorum, leader};
+use crate::support::quorum::{Quorum, ends_with_message, follower, leader};
 use crate::support::wait::{TIMEOUT, until_true};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const fn node(number: u64) -> NodeId {
     NodeId::new(number)
@@ -60,12 +57,6 @@ impl Load {
     }
 }
 
-/// Returns a voter that does not lead group 0.
-async fn follower(log: &dyn Log) -> NodeId {
-    let leader = leader(log, |_| true).await;
-    (1..=3).map(node).find(|node| *node != leader).unwrap()
-}
-
 /// Returns a command `tenure log …` with the configuration of this node.
 async fn tenure_log(quorum: &Quorum, of: NodeId, arguments: &[&str]) -> Command {
     let config = quorum.nodes.lock().await.folder(of).unwrap().join("config.toml");
@@ -101,14 +92,6 @@ async fn new_node(quorum: &Quorum, member: NodeId, new_node: NodeId) -> String {
 async fn only(quorum: &Quorum, node: NodeId) -> Arc<dyn Log> {
     let address = quorum.nodes.lock().await.address(node).unwrap();
     quorum.client_at([(node, address)], false)
-}
-
-async fn ends_with_message(quorum: &Quorum, node: NodeId, what: &str) {
-    let nodes = quorum.nodes.lock().await;
-    let process = nodes.process(node).unwrap();
-    assert!(!process.wait_ended(TIMEOUT).await.unwrap().success());
-    let message = std::fs::read_to_string(process.output()).unwrap();
-    assert!(message.contains(what), "{message}");
 }
 
 /// Flips a bit in the middle of the oldest segment.
@@ -429,13 +412,9 @@ async fn a_quorum_restarts_with_its_last_voters() {
     };
     let join_file = nodes.join_file();
     // Refused until the quorum has started.
-    while !run(tenure_log(&["invite", "--out", join_file.to_str().unwrap()]))
-        .await
-        .status
-        .success()
-    {
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    let invite = ["invite", "--out", join_file.to_str().unwrap()];
+    let is_invited = async || run(tenure_log(&invite)).await.status.success();
+    until_true("the quorum invites a node", is_invited).await;
     nodes.kill(node(1)).await.unwrap();
     nodes.wipe(node(1)).unwrap();
     nodes.prepare_newcomer(node(4)).await.unwrap();

@@ -103,15 +103,14 @@ async fn keep_the_files_of_this_version() {
 
 /// Creates the clusters and their data.
 async fn fill(plane: &Plane, folder: &Path) -> Expected {
-    let run = |line: &str| plane.shell.succeeds(&Vec::from_iter(line.split(' ')));
     let create = |name, flags: &str| plane.shell.create(name, &Vec::from_iter(flags.split(' ')));
     let [(_, policy), ..] = tenure_plugin_examples::eviction_policies();
     fs::write(folder.join("lru.wasm"), policy).unwrap();
-    run(&format!("plugin push {}/lru.wasm", folder.display()));
-    run(&format!("plugin push {RELEASES}/imports.wat"));
-    run("tenant update demo --clusters-max 20 --requests-per-second-max 100000");
-    run("api-key create ci --role viewer");
-    run("join-token create --role data --expires-in never");
+    plane.tenure(&format!("plugin push {}/lru.wasm", folder.display()));
+    plane.tenure(&format!("plugin push {RELEASES}/imports.wat"));
+    plane.tenure("tenant update demo --clusters-max 20 --requests-per-second-max 100000");
+    plane.tenure("api-key create ci --role viewer");
+    plane.tenure("join-token create --role data --expires-in never");
 
     // The same data twice: one cluster has only records in the log, and the other one only snapshots and an archive.
     let mut clusters = BTreeMap::new();
@@ -120,9 +119,9 @@ async fn fill(plane: &Plane, folder: &Path) -> Expected {
             name,
             "--mode standalone --memory 16mb --memory-max 64mb --tag team=shop",
         );
-        run(&format!("plugin attach {name} bloom --wait"));
-        run(&format!("plugin attach {name} imports --wait"));
-        run(&format!("user create {name} reader --rules +@read"));
+        plane.tenure(&format!("plugin attach {name} bloom --wait"));
+        plane.tenure(&format!("plugin attach {name} imports --wait"));
+        plane.tenure(&format!("user create {name} reader --rules +@read"));
         write_all(&access).await;
         clusters.insert(name.to_owned(), read_all(access).await);
     }
@@ -130,7 +129,7 @@ async fn fill(plane: &Plane, folder: &Path) -> Expected {
     let lsn = plane.stream(&stream).await.unwrap().description.tail.unwrap();
     for command in ["SET more data", "DEL more"] {
         ask_all(&clusters["saved"].access, true, vec![words(command)]).await;
-        run("snapshot create saved --wait");
+        plane.tenure("snapshot create saved --wait");
     }
     until_true("the log has dropped the records", async || {
         plane.stream(&stream).await.unwrap().description.trim >= Some(lsn)
@@ -150,8 +149,8 @@ async fn fill(plane: &Plane, folder: &Path) -> Expected {
         }
     };
     let mut split = few_keys(create("split", "--memory 16mb"), false).await;
-    run("plugin attach split lock --wait");
-    run("cluster update split --shards 2 --wait");
+    plane.tenure("plugin attach split lock --wait");
+    plane.tenure("cluster update split --shards 2 --wait");
     split.access = Cluster::new(&plane.show("split"), split.access.password);
     let token = acquire_lock(&split.access, "{lock}first").await;
     clusters.insert("split".to_owned(), split);
@@ -167,7 +166,7 @@ async fn fill(plane: &Plane, folder: &Path) -> Expected {
         "--mode standalone --memory 16mb --replicas 0 --restore-window 0s",
     );
     let group_snapshots = || LOG_NODES.map(|node| fs::read(folder.join(node).join("data/group-0.snapshot")).ok());
-    let (before, mut client) = (group_snapshots(), connect(&filler, filler.url_address()).await);
+    let (before, mut client) = (group_snapshots(), filler.at_url().await);
     let fill = cmd("SET").arg("filler").arg("x".repeat(200_000)).take();
     until_true("all have a new group snapshot", async || {
         // The log refuses writes while the snapshotter is behind.
@@ -175,7 +174,7 @@ async fn fill(plane: &Plane, folder: &Path) -> Expected {
         group_snapshots().iter().zip(&before).all(|(now, before)| now != before)
     })
     .await;
-    run("cluster delete deleted --yes --wait");
+    plane.tenure("cluster delete deleted --yes --wait");
     // So the journal has records, too.
     let logged = clusters.remove("logged").unwrap().access;
     ask_all(&logged, true, vec![words("SET last write")]).await;
@@ -194,7 +193,7 @@ async fn fill(plane: &Plane, folder: &Path) -> Expected {
 /// Runs `writes.txt`, which must have every command that writes.
 async fn write_all(cluster: &Cluster) {
     let script = Script::read(&Path::new(RELEASES).join("writes.txt")).unwrap();
-    let mut client = connect(cluster, cluster.url_address()).await;
+    let mut client = cluster.at_url().await;
     let mut list = cmd("COMMAND");
     list.arg(words("LIST FILTERBY ACLCAT write"));
     let mut unused: BTreeSet<String> = list.query_async(&mut client).await.unwrap();
@@ -225,7 +224,7 @@ async fn write_all(cluster: &Cluster) {
 
 /// Reads everything of a standalone cluster.
 async fn read_all(access: Cluster) -> KeptCluster {
-    let mut client = connect(&access, access.url_address()).await;
+    let mut client = access.at_url().await;
     let mut reads = Vec::from(OTHER_READS.map(words));
     for database in 0..16 {
         cmd("SELECT").arg(database).exec_async(&mut client).await.unwrap();

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use tempfile::TempDir;
-use tenure_admin::{ClusterChange, Event, List, Node, Replica, ReplicaRole, Shard};
+use tenure_admin::{ClusterChange, Event, List, LogGroups, Node, Replica, ReplicaRole, Shard};
 use tenure_devcluster::{
     ControlNode, DataNodes, Fleet, LogNodes, Platform, PlatformOptions, Ports, Profile, SnapshotNode,
 };
@@ -23,10 +23,10 @@ use tenure_types::{NodeId, StreamId};
 
 use self::cluster::Cluster;
 use self::command_line::CommandLine;
-use super::SEGMENT_BYTES;
 use super::log_client::log_client;
 use super::small_disk::SmallDisk;
 use super::wait::{until, until_true};
+use super::{SEGMENT_BYTES, save_outputs};
 
 /// Tenant of every cluster.
 pub(crate) const TENANT: &str = "demo";
@@ -71,6 +71,27 @@ impl Default for Shape {
             profile: Profile::Fast,
             snapshot_after_bytes: None,
         }
+    }
+}
+
+impl Shape {
+    pub(crate) fn with_log_nodes(self, log_nodes: u64) -> Self {
+        Self { log_nodes, ..self }
+    }
+
+    pub(crate) fn with_data_nodes(self, data_nodes: u16) -> Self {
+        Self { data_nodes, ..self }
+    }
+
+    pub(crate) fn with_snapshots_after(mut self, bytes: u64) -> Self {
+        self.snapshot_after_bytes = Some(bytes);
+        self
+    }
+
+    /// Chooses the timers of production, so that no lease expires and no shard fails over because this machine is busy.
+    pub(crate) fn with_long_leases(mut self) -> Self {
+        self.profile = Profile::Conservative;
+        self
     }
 }
 
@@ -171,6 +192,12 @@ impl Plane {
         self.data.wait_all_ready().await.unwrap();
     }
 
+    /// Kills all data nodes with `kill -9`, and starts them again.
+    pub(crate) async fn crash_data(&mut self) {
+        self.data.kill_all().await.unwrap();
+        self.start_data().await;
+    }
+
     /// Changes the configuration of a data node that does not run. Returns the previous one.
     pub(crate) fn edit_config(&self, node: NodeId, edit: impl FnOnce(&mut toml::Table)) -> toml::Table {
         edit_config(&self.data, node, edit)
@@ -247,6 +274,24 @@ impl Plane {
         self.control.restart(id).await.unwrap();
     }
 
+    /// Kills the control plane with `kill -9`, and starts it again.
+    pub(crate) async fn crash_control(&mut self) {
+        self.kill_control().await;
+        self.restart_control().await;
+    }
+
+    /// Restarts the control plane with this section in its configuration.
+    pub(crate) async fn configure_control(&mut self, name: &str, section: toml::Table) {
+        let insert = |config: &mut toml::Table| _ = config.insert(name.to_owned(), section.into());
+        edit_config(&self.control, self.control.id(), insert);
+        self.crash_control().await;
+    }
+
+    /// Runs a command that must succeed, and returns its output. Spaces separate its arguments.
+    pub(crate) fn tenure(&self, line: &str) -> String {
+        self.shell.succeeds(&Vec::from_iter(line.split(' ')))
+    }
+
     /// Creates a standalone cluster, and waits until it serves.
     pub(crate) fn create_standalone(&self, name: &str, replicas: u8) -> Cluster {
         let flags = ["--mode", "standalone", "--replicas", &replicas.to_string()];
@@ -289,6 +334,40 @@ impl Plane {
             (next.0 != before).then_some(next)
         })
         .await
+    }
+
+    /// Requests a failover of a cluster with one shard, and waits for the next primary.
+    pub(crate) async fn fail_over(&self, cluster: &str) -> (NodeId, Replica) {
+        let (before, _) = self.primary(cluster).await;
+        self.tenure(&format!("cluster failover {cluster} --shard 0001"));
+        self.primary_after(cluster, before).await
+    }
+
+    /// Waits until a cluster with one shard has such a replica, and returns it.
+    pub(crate) async fn until_replica(&self, cluster: &str, what: &str, wanted: impl Fn(&Replica) -> bool) -> Replica {
+        until(what, async || self.shard(cluster).replicas.into_iter().find(&wanted)).await
+    }
+
+    /// Waits until a condition holds for all replicas of a cluster with one shard.
+    pub(crate) async fn until_all_replicas(&self, cluster: &str, what: &str, holds: impl Fn(&Replica) -> bool) {
+        until_true(what, async || self.shard(cluster).replicas.iter().all(&holds)).await;
+    }
+
+    /// Waits until the first log group has a leader. Returns another log node.
+    pub(crate) async fn log_follower(&self) -> NodeId {
+        let leader = until("the log has a leader", async || {
+            let log: LogGroups = self.shell.json(&["log", "show"]);
+            log.groups.into_iter().next()?.leader
+        })
+        .await;
+        let mut nodes = self.log.nodes().into_iter();
+        nodes.find(|node| self.log.name(*node) != leader).unwrap()
+    }
+
+    /// Returns the events of the whole platform, not only those of the tenant.
+    pub(crate) fn platform_events(&self) -> Vec<Event> {
+        let list: List<Event> = self.shell.for_platform().json(&["event", "list"]);
+        list.items
     }
 
     pub(crate) fn events(&self) -> Vec<Event> {
@@ -368,12 +447,7 @@ impl Drop for Plane {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let saved = Path::new(env!("CARGO_TARGET_TMPDIR")).join("control").join(self.name);
-            println!("the output of the processes is in {}", saved.display());
-            let _ = fs::create_dir_all(&saved);
-            for node in fs::read_dir(self.folder.path()).into_iter().flatten().flatten() {
-                let file = format!("{}.log", node.file_name().display());
-                let _ = fs::copy(node.path().join("output.log"), saved.join(file));
-            }
+            save_outputs(self.folder.path(), &saved);
         }
     }
 }
@@ -392,4 +466,10 @@ pub(crate) fn edit_config(fleet: &Fleet, node: NodeId, edit: impl FnOnce(&mut to
 /// Returns the node with this name.
 pub(crate) fn node_of(name: &str) -> NodeId {
     NodeId::new(name.strip_prefix("data-").unwrap().parse().unwrap())
+}
+
+/// Returns the address of a shard's first replica with this role.
+pub(crate) fn address_with_role(shard: &Shard, role: ReplicaRole) -> SocketAddr {
+    let replica = shard.replicas.iter().find(|replica| replica.role == role);
+    replica.unwrap().address.parse().unwrap()
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_devcluster::Authority;
+use tenure_identity::Credentials;
 use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientOptions, NodeAddress, QuorumLog};
 use tenure_types::NodeId;
@@ -22,13 +23,26 @@ pub(crate) fn log_client(
     };
     let credentials = authority.data_node(NodeId::new(99)).unwrap();
     let transport = Transport::new(Arc::new(TcpDial), Some(credentials), patience);
-    let nodes = nodes.into_iter().map(|(id, address)| NodeAddress {
-        id,
-        address: address.to_string(),
-    });
     let options = ClientOptions {
         learns_nodes,
         ..ClientOptions::default()
     };
-    QuorumLog::new(transport, nodes.collect(), options, &Handle::current()).unwrap()
+    QuorumLog::new(transport, node_addresses(nodes), options, &Handle::current()).unwrap()
+}
+
+/// Returns TLS connections with these credentials, which wait long for a silent node.
+pub(crate) fn transport(credentials: Credentials) -> Transport {
+    let patience = Timeouts {
+        connect: Duration::from_secs(1),
+        silence: Duration::from_secs(5),
+    };
+    Transport::new(Arc::new(TcpDial), Some(credentials), patience)
+}
+
+pub(crate) fn node_addresses(nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>) -> Vec<NodeAddress> {
+    let address = |(id, address): (NodeId, SocketAddr)| NodeAddress {
+        id,
+        address: address.to_string(),
+    };
+    nodes.into_iter().map(address).collect()
 }

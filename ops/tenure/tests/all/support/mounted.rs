@@ -2,13 +2,13 @@
 //! Nothing of it is left after the test, however that ends. If this process may not mount a file system, a message says
 //! so; with `CI=true`, the test fails.
 
-use std::env;
 use std::fs::{self, File};
-use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command};
+
+use super::skip;
 
 /// Mounted file system.
 pub(crate) struct Mounted {
@@ -28,11 +28,7 @@ impl Mounted {
             return Some(Self { root });
         }
         let why = String::from_utf8_lossy(&ran.stderr);
-        let is_ci = env::var("CI").is_ok_and(|ci| ci == "true");
-        assert!(!is_ci, "no file system can be mounted: {why}");
-        // `eprintln!` would not be shown for a test that passes.
-        let _ = writeln!(io::stderr(), "not run: no file system can be mounted: {why}");
-        None
+        skip(&format!("no file system can be mounted: {why}"))
     }
 
     /// Makes the file system available at `path`, which must not exist yet.

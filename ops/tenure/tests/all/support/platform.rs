@@ -13,6 +13,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tenure_devcluster::{Port, Process};
 
+use super::control_plane::command_line::CommandLine;
 use super::wait::{TIMEOUT, until, until_true};
 
 /// Number of ports from its base port on that a `tenure dev` with a few shards may use, and one more.
@@ -103,6 +104,13 @@ impl Dev {
     /// Returns the current contents of dev.json.
     pub(crate) fn contract(&self) -> Value {
         serde_json::from_str(&fs::read_to_string(self.folder().join("dev.json")).unwrap()).unwrap()
+    }
+
+    /// Returns a terminal of the operator.
+    pub(crate) fn shell(&self) -> CommandLine {
+        let api = &self.contract()["api"];
+        let [url, token, ca] = ["url", "token", "ca"].map(|key| api[key].as_str().unwrap().to_owned());
+        CommandLine::new(url, token, Path::new(&ca), &self.folder())
     }
 
     /// Returns the names and ids of the processes in dev.json.

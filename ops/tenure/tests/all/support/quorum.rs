@@ -11,14 +11,15 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tenure_devcluster::{LogNodes, LogNodesOptions};
 use tenure_log::Log;
-use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
-use tenure_log_node::{ClientOptions, NodeAddress, QuorumLog};
+use tenure_log_node::transport::Transport;
+use tenure_log_node::{ClientOptions, QuorumLog};
 use tenure_log_storage::QuorumId;
 use tenure_proxies::{Direction, Flow, Proxy};
 use tenure_types::{Incarnation, LeaseLength, NodeId};
 use tokio::sync::Mutex as AsyncMutex;
 
-use super::wait::until;
+use super::log_client::{node_addresses, transport};
+use super::wait::{TIMEOUT, until};
 
 /// Maximum lease of the quorums in tests. Some tests wait for it in real time.
 pub(crate) const LEASE_MAX_MILLIS: u32 = 1000;
@@ -59,15 +60,11 @@ impl Quorum {
             proxies.insert(node, Proxy::start(address).await.unwrap());
         }
         let credentials = nodes.authority().data_node(NodeId::new(101)).unwrap();
-        let patience = Timeouts {
-            connect: Duration::from_secs(1),
-            silence: Duration::from_secs(5),
-        };
         Self {
             nodes: AsyncMutex::new(nodes),
             proxies: Arc::new(proxies),
             disturbing: Mutex::new(None),
-            transport: Transport::new(Arc::new(TcpDial), Some(credentials), patience),
+            transport: transport(credentials),
             folder,
         }
     }
@@ -102,11 +99,7 @@ impl Quorum {
         nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>,
         learns_nodes: bool,
     ) -> Arc<dyn Log> {
-        let address = |(id, address): (NodeId, SocketAddr)| NodeAddress {
-            id,
-            address: address.to_string(),
-        };
-        let peers = nodes.into_iter().map(address).collect();
+        let peers = node_addresses(nodes);
         let options = ClientOptions {
             call_deadline: CALL_DEADLINE,
             learns_nodes,
@@ -163,4 +156,19 @@ pub(crate) async fn leader(log: &dyn Log, wanted: impl Fn(NodeId) -> bool) -> No
         leader.filter(|leader| wanted(*leader))
     })
     .await
+}
+
+/// Returns one of the three initial nodes that does not lead group 0.
+pub(crate) async fn follower(log: &dyn Log) -> NodeId {
+    let leader = leader(log, |_| true).await;
+    (1..=3).map(NodeId::new).find(|node| *node != leader).unwrap()
+}
+
+/// Waits until a node has failed, and checks that its output has this text.
+pub(crate) async fn ends_with_message(quorum: &Quorum, node: NodeId, what: &str) {
+    let nodes = quorum.nodes.lock().await;
+    let process = nodes.process(node).unwrap();
+    assert!(!process.wait_ended(TIMEOUT).await.unwrap().success());
+    let message = std::fs::read_to_string(process.output()).unwrap();
+    assert!(message.contains(what), "{message}");
 }

@@ -1,7 +1,6 @@
 //! Standalone redis-server, for comparisons of files and data.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::{env, fs};
@@ -11,6 +10,7 @@ use redis::{AsyncConnectionConfig, cmd, pipe};
 use tempfile::TempDir;
 use tenure_devcluster::Port;
 
+use super::skip;
 use super::wait::{TIMEOUT, until};
 
 /// Keys with their values and expiry times, in a form that is the same for every server.
@@ -27,14 +27,16 @@ pub(crate) enum KeyData {
 
 /// Returns the path in an environment variable. Without it, the test is skipped, and fails in CI.
 pub(crate) fn program(variable: &str, name: &str) -> Option<PathBuf> {
-    let path = env::var_os(variable);
-    if path.is_none() {
-        let missing = format!("set {variable} to the path of {name}");
-        assert!(!env::var("CI").is_ok_and(|ci| ci == "true"), "{missing}");
-        // `eprintln!` would not be shown for a test that passes.
-        let _ = writeln!(io::stderr(), "not run: {missing}");
-    }
-    path.map(PathBuf::from)
+    let path = env::var_os(variable).map(PathBuf::from);
+    path.or_else(|| skip(&format!("set {variable} to the path of {name}")))
+}
+
+pub(crate) fn redis_8() -> Option<PathBuf> {
+    program("TENURE_REDIS_8_SERVER", "redis-server 8.8")
+}
+
+pub(crate) fn valkey_9() -> Option<PathBuf> {
+    program("TENURE_VALKEY_SERVER", "valkey-server 9.1")
 }
 
 /// Running redis-server. It ends when this value is dropped.

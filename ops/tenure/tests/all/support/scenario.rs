@@ -13,6 +13,7 @@ use tenure_log_node::QuorumLog;
 use tenure_types::{NodeId, Owner};
 
 use super::quorum::owner::retry_until_known;
+use super::save_outputs;
 use super::shard::{POLL_INTERVAL, Shards};
 use super::wait::{TIMEOUT, until};
 
@@ -196,13 +197,8 @@ impl Drop for Scenario {
     /// Saves the output of the processes if the test has failed. Otherwise it is removed with their folder.
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let saved = folder_of(self.name);
-            println!(
-                "seed {}; the output of the processes is in {}",
-                self.seed,
-                saved.display()
-            );
-            save_outputs(self.shards.folder(), &saved);
+            println!("seed {}", self.seed);
+            save_outputs(self.shards.folder(), &folder_of(self.name));
         }
     }
 }
@@ -220,12 +216,4 @@ fn endpoints(shards: &Shards) -> Vec<Endpoint> {
 
 fn folder_of(name: &str) -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("histories").join(name)
-}
-
-fn save_outputs(from: &Path, to: &Path) {
-    let _ = std::fs::create_dir_all(to);
-    for node in std::fs::read_dir(from).into_iter().flatten().flatten() {
-        let name = node.file_name().to_string_lossy().into_owned();
-        let _ = std::fs::copy(node.path().join("output.log"), to.join(format!("{name}.log")));
-    }
 }

@@ -104,10 +104,10 @@ impl Scripted {
     }
 
     /// Returns a command with the environment for this server, and without any settings of the current user.
-    pub(crate) fn tenure(&self, arguments: &[&str]) -> Command {
+    pub(crate) fn tenure(&self, line: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tenure"));
         command
-            .args(arguments)
+            .args(line.split(' '))
             .env_clear()
             .env("HOME", self.folder.path())
             .env("TENURE_API", self.url())
@@ -117,8 +117,8 @@ impl Scripted {
         command
     }
 
-    pub(crate) fn run(&self, arguments: &[&str]) -> CommandOutput {
-        CommandOutput::of(self.tenure(arguments).output().unwrap())
+    pub(crate) fn run(&self, line: &str) -> CommandOutput {
+        CommandOutput::of_command(&mut self.tenure(line))
     }
 
     pub(crate) fn folder(&self) -> &Path {

@@ -162,10 +162,15 @@ impl Shards {
         self.shards[0].replicas.clone()
     }
 
+    /// Returns the address of the first shard on a node.
+    pub(crate) fn address_of(&self, node: NodeId) -> SocketAddr {
+        let mut replicas = self.addresses().into_iter();
+        replicas.find(|(other, _)| *other == node).unwrap().1
+    }
+
     /// Reads a key from a node, which may be a replica. Returns `None` also if the node does not respond.
     pub(crate) async fn read_at(&self, node: NodeId, key: &str) -> Option<String> {
-        let (_, address) = self.addresses().into_iter().find(|(other, _)| *other == node)?;
-        let mut connection = self.connection_at(address).await.ok()?;
+        let mut connection = self.connection_at(self.address_of(node)).await.ok()?;
         redis::cmd("READONLY").query_async::<()>(&mut connection).await.ok()?;
         redis::cmd("GET").arg(key).query_async(&mut connection).await.ok()?
     }
@@ -232,7 +237,7 @@ impl Shards {
 
     /// Waits until a node is a replica, and serves reads.
     pub(crate) async fn wait_until_replica(&self, node: NodeId) {
-        let (_, address) = self.addresses().into_iter().find(|(other, _)| *other == node).unwrap();
+        let address = self.address_of(node);
         until_true("the node is a replica", async || {
             let Ok(mut connection) = self.connection_at(address).await else {
                 return false;

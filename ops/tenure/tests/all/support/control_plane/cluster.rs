@@ -94,8 +94,13 @@ impl Cluster {
 
     /// Returns the address in its URL.
     pub(crate) fn url_address(&self) -> SocketAddr {
-        let (_, port) = self.stable_url.trim_end_matches("/0").rsplit_once(':').unwrap();
-        SocketAddr::from(([127, 0, 0, 1], port.parse().unwrap()))
+        address_of(&self.stable_url)
+    }
+
+    /// Waits until its URL accepts a connection.
+    pub(crate) async fn at_url(&self) -> MultiplexedConnection {
+        let connect = async || self.connection_to(self.url_address()).await.ok();
+        until("the URL answers", connect).await
     }
 
     /// Connects to the URL, and returns all that arrives until the connection is closed.
@@ -147,6 +152,12 @@ impl Cluster {
             root_cert: Some(self.ca_pem.clone().into_bytes()),
         }
     }
+}
+
+/// Returns the address on loopback with the port of a cluster's URL.
+pub(crate) fn address_of(url: &str) -> SocketAddr {
+    let (_, port) = url.trim_end_matches("/0").rsplit_once(':').unwrap();
+    SocketAddr::from(([127, 0, 0, 1], port.parse().unwrap()))
 }
 
 /// Whether an address refuses connections.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde::de::DeserializeOwned;
-use tenure_admin::ClusterChange;
+use tenure_admin::{ClusterChange, Condition, ConditionType};
 
 use super::TENANT;
 use super::cluster::Cluster;
@@ -28,6 +28,11 @@ pub(crate) struct CommandOutput {
 }
 
 impl CommandOutput {
+    /// Runs a command until it ends. Blocks the thread.
+    pub(crate) fn of_command(command: &mut Command) -> Self {
+        Self::of(command.output().unwrap())
+    }
+
     /// Checks the width of all lines, whichever test has run the command. Joins the wrapped lines of stderr again.
     pub(crate) fn of(output: Output) -> Self {
         let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
@@ -40,6 +45,13 @@ impl CommandOutput {
             out,
             err: err.replace("\n    ", " ").replace("\n  ", " "),
         }
+    }
+
+    /// Checks that the command has ended with this exit code, and with this text on stderr.
+    #[track_caller]
+    pub(crate) fn assert_error(&self, code: i32, text: &str) {
+        assert_eq!(self.code, Some(code), "{self:?}");
+        assert!(self.err.contains(text), "{text:?} is not in {self:?}");
     }
 }
 
@@ -79,7 +91,7 @@ impl CommandLine {
 
     /// Runs `tenure` until it ends. Blocks the thread.
     pub(crate) fn run(&self, arguments: &[&str]) -> CommandOutput {
-        CommandOutput::of(self.command(arguments).output().unwrap())
+        CommandOutput::of_command(&mut self.command(arguments))
     }
 
     /// Returns `tenure` with the environment of this terminal.
@@ -108,6 +120,13 @@ impl CommandLine {
     pub(crate) fn json<T: DeserializeOwned>(&self, arguments: &[&str]) -> T {
         let out = self.succeeds(&[arguments, &["--output", "json"]].concat());
         serde_json::from_str(&out).unwrap_or_else(|error| unreachable!("{arguments:?}: {error}: {out}"))
+    }
+
+    /// Returns a condition of a cluster.
+    pub(crate) fn condition(&self, cluster: &str, kind: ConditionType) -> Condition {
+        let shown: ClusterChange = self.json(&["cluster", "show", cluster]);
+        let mut conditions = shown.cluster.conditions.into_iter();
+        conditions.find(|condition| condition.kind == kind).unwrap()
     }
 
     /// Creates a cluster, and waits until it serves.
