@@ -33,8 +33,11 @@ fn has_runnable_example(source: &str) -> bool {
     let comments = source.lines().map(str::trim_start);
     let comments = comments.filter_map(|line| line.strip_prefix("///").or_else(|| line.strip_prefix("//!")));
     let fences = comments.filter_map(|line| line.trim().strip_prefix("```"));
-    // Every second fence ends a block.
-    fences.step_by(2).any(|language| !matches!(language, "text" | "ignore"))
+    // Every second fence ends a block. rustdoc takes any word that it doesn't know for another language.
+    let is_rust = |word: &str| {
+        matches!(word, "" | "rust" | "no_run" | "should_panic" | "compile_fail") || word.starts_with("edition")
+    };
+    fences.step_by(2).any(|words| words.split(',').any(is_rust))
 }
 
 #[cfg(test)]
@@ -48,6 +51,6 @@ mod tests {
 
         assert!(has_runnable_example(&example("")));
         assert!(has_runnable_example(&(example("text") + &example("should_panic"))));
-        assert!(!has_runnable_example(&(example("text") + &example("ignore"))));
+        assert!(!has_runnable_example(&(example("modules") + &example("ignore"))));
     }
 }
