@@ -11,8 +11,8 @@ use tenure_types::BootTime;
 /// Maximum wait. Long enough for a nearby client to read a reply and write again, even with many clients on a busy machine.
 const WAIT_MAX: Duration = Duration::from_millis(2);
 
-/// Maximum number of checks without a new turn before a record is sent. Takes effect only if the clock stands still.
-const POLLS_MAX: u32 = 4096;
+/// Maximum number of checks without a new turn while the clock stands still, as it does in tests.
+const POLLS_MAX: u32 = 64;
 
 /// Maximum exponent for the number of records that are sent without waiting.
 const WASTED_MAX: u32 = 6;
@@ -37,7 +37,9 @@ struct Wait {
     /// Number of turns in the record when the wait started.
     before: usize,
     until: BootTime,
-    /// Number of checks since the last new turn.
+    /// Time of the last check.
+    polled_at: BootTime,
+    /// Number of checks at that time since the last new turn.
     polls: u32,
 }
 
@@ -64,6 +66,7 @@ impl GroupCommit {
                 answered: turns,
                 before: self.turns,
                 until: now.saturating_add(WAIT_MAX),
+                polled_at: now,
                 polls: 0,
             });
         }
@@ -74,7 +77,8 @@ impl GroupCommit {
         let Some(wait) = &mut self.wait else {
             return false;
         };
-        wait.polls += 1;
+        wait.polls = if now == wait.polled_at { wait.polls + 1 } else { 1 };
+        wait.polled_at = now;
         self.turns < wait.before + wait.answered && now < wait.until && wait.polls <= POLLS_MAX
     }
 
@@ -140,6 +144,8 @@ mod tests {
         assert_eq!(polls, POLLS_MAX as usize);
         group_commit.note_turn();
         assert!(group_commit.waits(NOW), "a new turn restarts the count");
+        let mut running = (1..1000).map(|micros| NOW.saturating_add(Duration::from_micros(micros)));
+        assert!(running.all(|now| group_commit.waits(now)), "so does a running clock");
     }
 
     #[test]
