@@ -8,13 +8,14 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::future::select_all;
 use redis::{AsyncCommands, cmd};
 use tenure_admin::{ClusterChange, Operation};
 use tenure_devcluster::Fleet;
 use tenure_histories::{History, Instant, Judge, Key, Operation as Call, Register, RegisterAnswer, RegisterInput};
 use tenure_types::NodeId;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::process::Child;
+use tokio::process::{Child, Command};
 
 use crate::stable_url::Libraries;
 use crate::support::control_plane::cluster::{BATCH, Cluster, check_keys, lacks_keys, read_only, write_keys};
@@ -236,37 +237,18 @@ async fn survives_kills(name: &'static str, victim: Victim) {
         (3, Some("inherited the data")),
     ];
     for (shards, line) in steps {
+        let moment = line.unwrap_or("the request");
         let leader = log_leader(&plane).await;
-        let outputs = Vec::from_iter(
-            plane
-                .data
-                .nodes()
-                .into_iter()
-                .map(|node| (node, plane.data.folder(node).unwrap().join("output.log"))),
-        );
-        let count = move |file: &Path| line.map(|line| fs::read_to_string(file).unwrap().matches(line).count());
-        let before = Vec::from_iter(outputs.iter().map(|(_, file)| count(file)));
-        // On a thread of its own and without pauses, because the switch takes only milliseconds.
-        let reached = tokio::task::spawn_blocking(move || {
-            // The first step begins with the request.
-            let line = line?;
-            let began = std::time::Instant::now();
-            while began.elapsed() < TIMEOUT {
-                if let Some(((node, _), _)) = outputs
-                    .iter()
-                    .zip(&before)
-                    .find(|((_, file), before)| count(file) > **before)
-                {
-                    return Some(*node);
-                }
-                std::thread::yield_now();
-            }
-            panic!("no data node logs {line:?}");
-        });
+        let nodes = plane.data.nodes().into_iter();
+        let logging = line.map(|line| select_all(nodes.map(|node| Box::pin(logs(&plane.data, node, line)))));
         let change: ClusterChange = plane
             .shell
             .json(&["cluster", "update", "shop", "--shards", &shards.to_string()]);
-        let node = reached.await.unwrap().unwrap_or(first_primary);
+        let node = match logging {
+            Some(logging) => tokio::time::timeout(TIMEOUT, logging).await.expect(moment).0,
+            // The first step begins with the request.
+            None => first_primary,
+        };
         let (fleet, node): (&mut Fleet, _) = match victim {
             Victim::Data => (&mut plane.data, node),
             Victim::Log => (&mut plane.log, leader),
@@ -275,7 +257,6 @@ async fn survives_kills(name: &'static str, victim: Victim) {
         };
         fleet.kill(node).await.unwrap();
         // From the seal on, the switch needs nobody but the log and one replica of each shard.
-        let moment = line.unwrap_or("the request");
         load.goes_on(&format!("kill -9 of {victim:?} at {moment:?}")).await;
         fleet.restart(node).await.unwrap();
         let _: Operation = plane.shell.json(&["operation", "wait", &change.operation.unwrap().id]);
@@ -284,6 +265,21 @@ async fn survives_kills(name: &'static str, victim: Victim) {
     }
     load.check(name).await;
     check_keys(&by_url(&cluster).await, 0..BATCHES).await;
+}
+
+/// Resolves when a node logs a text after this call. Doesn't poll, because the switch takes only milliseconds: `tail` uses inotify.
+fn logs(fleet: &Fleet, node: NodeId, text: &'static str) -> impl Future<Output = NodeId> + use<> {
+    let file = fleet.folder(node).unwrap().join("output.log");
+    let from = format!("+{}", fs::metadata(&file).unwrap().len() + 1);
+    let mut tail = Command::new("tail");
+    tail.args(["-f", "-c", &from]).arg(file);
+    let mut tail = tail.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(tail.stdout.take().unwrap()).lines();
+    async move {
+        while !lines.next_line().await.unwrap().unwrap().contains(text) {}
+        drop(tail);
+        node
+    }
 }
 
 /// Returns the log node that leads the group of the cluster's first shard.
