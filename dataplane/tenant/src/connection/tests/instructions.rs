@@ -1,6 +1,6 @@
 //! Instructions that a request takes, from the bytes of a connection to the log in memory and back.
-//! The test runs itself under callgrind, whose counts don't depend on what else the machine does. They are those of a build without
-//! optimization, so they show added work and not speed. `tenure-bench` measures that.
+//! The test runs itself under callgrind, whose counts don't depend on what else the machine does. They are those of the test profile,
+//! which optimizes little of our code, so they show added work and not speed. `tenure-bench` measures that.
 
 use std::io::{self, Write};
 use std::process::Command;
@@ -13,13 +13,13 @@ use tokio::task::LocalSet;
 use crate::testing::{Peer, cluster, request, serve};
 
 /// Instructions for one request of each load. Record new counts after a change that is worth its cost, and after a gain.
-const RECORDED: [(&str, u64); 3] = [("GET", 34_100), ("SET", 56_200), ("EVALSHA", 116_500)];
+const RECORDED: [(&str, u64); 3] = [("GET", 22_800), ("SET", 32_000), ("EVALSHA", 86_800)];
 
 /// Build to which the counts belong.
 const RECORDED_WITH: &str = "rustc 1.95.0 x86_64 debug";
 
 /// Difference from a recorded count at which the test fails, in percent.
-const TOLERANCE: u64 = 10;
+const TOLERANCE: u64 = 5;
 
 /// Number of requests that are sent together.
 const PIPELINE: usize = 16;
