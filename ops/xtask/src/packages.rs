@@ -31,18 +31,20 @@ impl Packages {
     /// Runs a cargo command for the packages, which replace `{packages}` in it. Runs it separately for xtask: its
     /// dependencies are already built for this program, with other features than the rest of the workspace needs.
     pub(crate) fn run(&self, repo: &Repo, command: &str, environment: &[(&str, &str)]) -> Result<()> {
+        let mut result = Ok(());
         for selection in self.selections() {
             let mut cargo = cargo(repo, &command.replace("{packages}", &selection));
             cargo.envs(environment.iter().copied());
-            command::run(cargo)?;
+            // A failure doesn't hide those of the next command.
+            result = result.and(command::run(cargo));
         }
-        Ok(())
+        result
     }
 
-    /// Arguments that select the packages, for up to two commands.
+    /// Arguments that select the packages, for up to two commands. The larger one is last, so that its report remains.
     fn selections(&self) -> Vec<String> {
         let named = match self {
-            Packages::All => return vec![format!("--workspace --exclude {XTASK}"), format!("--package {XTASK}")],
+            Packages::All => return vec![format!("--package {XTASK}"), format!("--workspace --exclude {XTASK}")],
             Packages::Named(named) => named,
         };
         let names = named.iter().map(String::as_str).filter(|name| *name != FEATURES);
@@ -50,7 +52,7 @@ impl Packages {
         if !others.is_empty() {
             others.push(FEATURES);
         }
-        [others, xtask]
+        [xtask, others]
             .iter()
             .filter(|names| !names.is_empty())
             .map(|names| {
@@ -76,8 +78,8 @@ mod tests {
         assert_eq!(
             selections(&["tenure", "tenure-types", "xtask"]),
             [
-                "--package tenure --package tenure-types --package tenure-features",
-                "--package xtask"
+                "--package xtask",
+                "--package tenure --package tenure-types --package tenure-features"
             ]
         );
         assert_eq!(selections(&[]), [""; 0]);
