@@ -53,6 +53,8 @@ pub mod reason {
     pub const LAST_REPLICA: &str = "last-replica";
     /// `no-capacity`: nodes or URLs lack a free port.
     pub const NO_PORT: &str = "no-port";
+    /// `not-a-replica`: the shard sleeps, so it has no primary.
+    pub const ASLEEP: &str = "asleep";
 }
 
 /// An invalid field.

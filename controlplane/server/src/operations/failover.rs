@@ -29,7 +29,7 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
     call.require_idle(view, cluster, "its shards cannot fail over")?;
     if view.is_asleep(shard) {
         let detail = format!("shard {name} is asleep, so it has no primary: any data command wakes it");
-        return Err(ApiError::new(Code::NotAReplica, detail));
+        return Err(ApiError::new(Code::NotAReplica, detail).because(reason::ASLEEP));
     }
     // Otherwise a tenant could block the drain of a node with back-to-back failovers.
     let mut added = view.members_of(shard.id).filter(|replica| replica.replaces.is_some());

@@ -114,6 +114,7 @@ fn hint_of_reason(reason: &str) -> Option<&'static str> {
         reason::HOST_OF_URLS => "set [clients] host to a name for all data nodes, or drain with --keep-clients",
         reason::LAST_REPLICA => "start, undrain or add a data node",
         reason::NO_PORT => "operate/many-clusters.md in the book says which clusters need ports",
+        reason::ASLEEP => "wake it, for example with GET of one of its keys, then try again",
         _ => return None,
     })
 }
@@ -136,6 +137,7 @@ fn hint_of_code(problem: &Problem) -> &'static str {
         ("memory-in-use", _) => {
             "request more --memory or --memory-max, or add --eviction-policy allkeys-lru to evict the rest"
         }
+        ("needs-cluster-mode", _) => "change --mode and --shards in two steps: see use/resharding.md in the book",
         ("slots-crossed", _) => "add --force if the application no longer does that",
         ("rotation-in-progress", _) => {
             "--finish keeps the new password, --abort the old one; tenure user has --finish-rotation and --abort-rotation"

@@ -263,6 +263,9 @@ fn shard_text(shard: &Shard) -> String {
                 text
             }
         };
+        // A primary has all records, even if its last report is older than the tail.
+        let is_primary = replica.role == tenure_admin::ReplicaRole::Primary;
+        let lag = if is_primary { 0 } else { replica.lag_records };
         replicas.push(&[
             replica.node.as_str(),
             &replica.zone,
@@ -273,7 +276,7 @@ fn shard_text(shard: &Shard) -> String {
             ),
             &word(&replica.role),
             &replica.lsn.to_string(),
-            &replica.lag_records.to_string(),
+            &lag.to_string(),
             &loaded(replica.keys.to_string()),
             &size::text(replica.memory_bytes),
             &replica.clients.to_string(),
@@ -385,7 +388,7 @@ mod tests {
     fn it_shows_settings_conditions_and_replicas() {
         let (cluster, mut shard) = (samples::cluster(), samples::shard());
         shard.replicas[1].problem = Some("port 7502 is taken".to_owned());
-        shard.replicas[1].lag_records = 12;
+        (shard.replicas[0].lag_records, shard.replicas[1].lag_records) = (3, 12);
         assert_eq!(
             text(&cluster, &[shard]),
             "\
