@@ -36,7 +36,7 @@ const ATTEMPTS_READ_MAX: u32 = 500;
 /// State between two passes.
 #[derive(Debug, Default)]
 pub(super) struct Failover {
-    /// Whether the attempts of earlier processes were read.
+    /// Whether unfinished failovers were loaded from the database since the start.
     has_read_attempts: bool,
     /// Attempts whose outcome is unknown or not written yet.
     unsettled: Vec<FailoverAttempt>,

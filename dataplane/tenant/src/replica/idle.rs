@@ -47,7 +47,7 @@ impl Use {
         self.is_new.get()
     }
 
-    /// Clears the activity, so that raising `sleep_after` doesn't wake the replica.
+    /// Forgets the last use, which a longer `sleep_after` would count as recent.
     pub(super) fn forget(&self) {
         self.own_at.set(None);
         self.heard_at.set(None);
@@ -58,7 +58,7 @@ impl Use {
         is_within(self.own_at.get().max(self.heard_at.get()), after / 2)
     }
 
-    /// Records activity now. `at`: `own_at` or `heard_at`.
+    /// Sets the time of the last local or remote use to now.
     fn mark(&self, at: &Cell<Option<Instant>>, after: Option<Duration>) {
         if !after.is_some_and(|after| self.is_recent(after)) {
             self.began_at.set(Some(Instant::now()));

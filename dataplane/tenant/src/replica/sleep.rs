@@ -187,7 +187,7 @@ async fn answer_probes(replica: &Replica) -> Infallible {
 }
 
 impl Replica {
-    /// Whether the replica is resting and has priority for the takeover, because clients connect here.
+    /// Whether this resting replica fences first on waking, because clients connect here.
     pub(crate) fn has_takeover_priority(&self) -> bool {
         let clients = self.phase().clients();
         clients.is_some_and(|clients| clients == Clients::Forwarded || self.is_named_primary())

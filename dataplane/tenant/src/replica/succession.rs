@@ -83,7 +83,7 @@ impl Incumbent {
     }
 }
 
-/// Records the start of the switch when the layout shows it, and wakes waiting requests after [`SWITCH_TIMEOUT`]. Never returns.
+/// Notes when the parent shards begin to seal, and wakes waiting requests after [`SWITCH_TIMEOUT`]. Never returns.
 pub(super) async fn watch_switch(replica: &Replica) -> Infallible {
     let mut layouts = replica.topology.layout_changes();
     while !replica.holds_address() {

@@ -1,5 +1,5 @@
 //! Takeover of a shard: the fence by which a replica starts its own epoch.
-//! Guarantees that an epoch counts from the moment at which the answer of the log has arrived, not earlier. If the answer to a fence is
+//! Guarantees that the wait-out starts when the grant arrives from the log, not earlier. If the answer to a fence is
 //! lost although the fence took effect, the replica still starts the epoch that it was granted.
 
 use std::time::Duration;
@@ -148,7 +148,7 @@ impl Replica {
             && (self.topology.desired_shard(self.config.stream, takes) == Some(true) || gives())
     }
 
-    /// Decides on the status. Returns `None` if the replica isn't following or the layout no longer has the shard.
+    /// Decides whether to keep following or to fence. Returns `None` if the replica isn't following or the layout no longer has the shard.
     fn decide(&self, status: &StreamStatus) -> Option<Decision> {
         let (state, follower) = (self.state.borrow(), self.phase().follower()?);
         let current = status.description.ownership;
