@@ -61,6 +61,11 @@ pub struct Step {
     pub detail: String,
 }
 
+impl Step {
+    /// Name of the step that only a deletion with a final snapshot has.
+    pub const FINAL_SNAPSHOT: &str = "make final snapshot";
+}
+
 /// State of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]

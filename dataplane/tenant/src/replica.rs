@@ -121,6 +121,8 @@ pub(crate) enum Refusal {
     NotBusy,
     #[error("ERR The shard is being exported to the client with ID {client}. Try again when that has ended")]
     Exporting { client: u64 },
+    #[error("SAMPLING client {client} is sampling this shard already")]
+    Sampling { client: u64 },
     #[error(transparent)]
     Command(#[from] CommandError),
     /// Error of a plugin's command, which changed nothing.

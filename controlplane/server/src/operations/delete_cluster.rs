@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use tenure_admin::ClusterChange;
+use tenure_admin::{ClusterChange, Step};
 use tenure_control_model::{
     Beginning, Change, Cluster, ClusterState, FinalSnapshot, Lock, Moments, Operation, Removal, Role, Shard, Write,
 };
@@ -42,7 +42,7 @@ const RETAIN_SECONDS_MAX: u64 = 365 * 24 * 3600;
 
 const STOP: &str = "stop replicas";
 /// Left out for a deletion without a final snapshot.
-const SNAPSHOT: &str = "make final snapshot";
+const SNAPSHOT: &str = Step::FINAL_SNAPSHOT;
 const DELETE: &str = "delete streams";
 
 const HINT: &str = "wait, or delete the cluster again without a final snapshot";

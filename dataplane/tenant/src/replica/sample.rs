@@ -1,7 +1,7 @@
 //! Sample of the shard's accesses for a client: `tenure cluster advise`.
 //! Guarantees that a replica has one sample at a time, and that the sample ends with its client's connection.
 
-use tenure_engine::{CommandError, Image, SampleBatch, SampleRate};
+use tenure_engine::{Image, SampleBatch, SampleRate};
 use tenure_ownership::Standing;
 use tenure_ownership::life::Unavailable;
 
@@ -22,7 +22,7 @@ impl Replica {
             return Err(Unavailable::ReadOnly.into());
         }
         if let Some(other) = self.sampling_client.get().filter(|id| *id != client.id) {
-            return Err(CommandError::invalid(format!("client {other} is sampling this shard already")).into());
+            return Err(Refusal::Sampling { client: other });
         }
         self.sampling_client.set(Some(client.id));
         Ok(turn.image().take_sample(rate, scans))

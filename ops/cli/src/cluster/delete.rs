@@ -1,7 +1,7 @@
 //! `tenure cluster delete`
 
 use clap::Args;
-use tenure_admin::calls;
+use tenure_admin::{Step, calls};
 use tenure_program::failure::Failure;
 use tenure_program::printable::printable;
 
@@ -48,7 +48,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let Some(operation) = change.operation.take() else {
         return client.output.show(&change, || format!("cluster {target} is deleted\n"));
     };
-    let has_snapshot = operation.steps.iter().any(|step| step.name.contains("snapshot"));
+    let has_snapshot = operation.steps.iter().any(|step| step.name == Step::FINAL_SNAPSHOT);
     if !has_snapshot && !arguments.no_final_snapshot {
         say("no final snapshot is made: the cluster has never served, or the platform has no snapshotter");
     }

@@ -196,7 +196,7 @@ async fn all_shards_are_sampled_and_a_sample_continues_after_a_failover() {
     let mut second = plane.shell.command(&["cluster", "advise", "shop"]);
     let second = second.env("TENURE_PASSWORD", &shop.password).output().unwrap();
     assert!(
-        String::from_utf8_lossy(&second.stderr).contains("sampling this shard already"),
+        String::from_utf8_lossy(&second.stderr).contains("hint: wait for the other tenure cluster advise"),
         "{second:?}"
     );
 

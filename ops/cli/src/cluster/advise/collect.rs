@@ -216,16 +216,11 @@ fn ask(connection: &mut Connection, request: &[&str]) -> Result<Value, Failure> 
     let Value::Error(message) = reply else { return Ok(reply) };
     let message = String::from_utf8_lossy(&message);
     let error = anyhow!("{message}");
-    Err(if message.starts_with("NOPERM") {
-        Failure::new(error, "choose a --user that has +@admin and +cluster|slots").with_exit(Exit::Auth)
-    } else if message.contains("unknown subcommand") {
-        Failure::new(
-            error,
-            "the data nodes are older than this command: upgrade the platform",
-        )
-    } else if message.contains("sampling") {
-        Failure::new(error, "wait for the other tenure cluster advise, or end it")
-    } else {
-        Failure::new(error, SERVES)
+    Err(match message.split(' ').next() {
+        Some("NOPERM") => {
+            Failure::new(error, "choose a --user that has +@admin and +cluster|slots").with_exit(Exit::Auth)
+        }
+        Some("SAMPLING") => Failure::new(error, "wait for the other tenure cluster advise, or end it"),
+        _ => Failure::new(error, SERVES),
     })
 }
