@@ -189,8 +189,12 @@ impl Gateway {
     }
 
     /// Replaces the stable addresses of some streams, or of all. Disturbs only connections whose address is gone, unless the gateway is
-    /// closed. A call for all tries again to open the ports that could not be opened.
-    pub(crate) fn apply(&self, layout: GatewayLayout, streams: Option<&BTreeSet<StreamId>>) -> Result<(), ClosedPorts> {
+    /// closed. Returns when the ports of those addresses are closed. A call for all tries again to open the ports that could not be opened.
+    pub(crate) async fn apply(
+        &self,
+        layout: GatewayLayout,
+        streams: Option<&BTreeSet<StreamId>>,
+    ) -> Result<(), ClosedPorts> {
         let (is_closed, destinations) = (layout.is_closed, &self.forwarding.destinations);
         if !destinations.replace(layout, streams) && self.is_open() && !is_closed {
             return Ok(());
@@ -200,8 +204,15 @@ impl Gateway {
         } else {
             destinations.ports()
         };
+        // Waits last, so that a cancelled call has done everything else.
+        let closing = self.close_ports_except(&wanted);
+        let opened = self.open_ports(wanted, is_closed);
+        closing.await;
+        opened
+    }
+
+    fn open_ports(&self, wanted: BTreeSet<u16>, is_closed: bool) -> Result<(), ClosedPorts> {
         let mut ports = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
-        ports.retain(|port, _| wanted.contains(port));
         self.forwarding.origin.set_stopping(is_closed);
         let (mut closed, mut is_news) = (Vec::new(), false);
         for port in wanted {
@@ -244,11 +255,18 @@ impl Gateway {
     /// Closes all ports. New clients reach other nodes from now on.
     pub(crate) async fn close_ports(&self) {
         self.is_open.store(false, Ordering::Relaxed);
-        let ports = std::mem::take(&mut *self.ports.lock().unwrap_or_else(PoisonError::into_inner));
-        for mut port in ports.into_values().flatten() {
-            port.0.abort();
-            // Until then, another node on this host that shares the port would lose new connections to this one.
-            let _ = (&mut port.0).await;
+        self.close_ports_except(&BTreeSet::new()).await;
+    }
+
+    /// Begins to close ports. Until the future resolves, a node on this host that shares a port can lose new connections to this one.
+    fn close_ports_except(&self, wanted: &BTreeSet<u16>) -> impl Future<Output = ()> + use<> {
+        let mut ports = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let unwanted = ports.extract_if(.., |port, _| !wanted.contains(port));
+        let closing = Vec::from_iter(unwanted.filter_map(|(_, task)| task).inspect(|task| task.0.abort()));
+        async move {
+            for mut task in closing {
+                let _ = (&mut task.0).await;
+            }
         }
     }
 

@@ -87,16 +87,16 @@ impl World {
             replicas,
             route,
         };
-        world.apply();
+        world.apply().await;
         world
     }
 
-    fn apply(&self) {
+    async fn apply(&self) {
         let layout = GatewayLayout {
             routes: vec![self.route.clone()],
             ..GatewayLayout::default()
         };
-        self.gateway.apply(layout, None).unwrap();
+        self.gateway.apply(layout, None).await.unwrap();
     }
 
     /// Makes a node the primary.
@@ -168,7 +168,7 @@ async fn a_node_that_has_missed_a_move_refuses_at_once_and_wants_no_clients_unti
         let mut world = World::new().await;
         world.route.replicas.pop();
         world.replicas.clear();
-        world.apply();
+        world.apply().await;
         world.gateway.set_in_session(is_in_session);
         world.fence_for(primary, 0).await;
         let (mut client, began) = (world.connect().await, Instant::now());

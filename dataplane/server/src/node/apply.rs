@@ -42,7 +42,7 @@ impl DataNode {
     ) -> Vec<Refused> {
         let GatewayLayout { peers, host, .. } = &layout.gateway;
         (self.tenants).change_platform(|platform| (platform.peers, platform.host) = (peers.clone(), host.clone()));
-        let closed = self.gateway.apply(layout.gateway, scope.routes.as_ref()).err();
+        let closed = self.gateway.apply(layout.gateway, scope.routes.as_ref()).await.err();
         let mut refused = Vec::from_iter(closed.map(|error| Refused::of_node(error_chain(&error))));
         let clusters = self.check_clusters(layout.clusters, unchanged, &mut refused).await;
         let wanted = self.wanted(&clusters, &mut refused);
