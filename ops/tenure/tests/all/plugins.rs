@@ -305,15 +305,15 @@ fn assembled(text: &str) -> Vec<u8> {
     wat::parse_str(text).unwrap()
 }
 
-/// Returns a module that compiles slowly: its functions have many locals that depend on each other across branches.
-fn slow_to_compile(functions: usize) -> Vec<u8> {
-    const LOCALS: usize = 1000;
+/// Returns a module that compiles slowly: its functions have many locals that depend on each other across branches. The memory
+/// for that grows with the square of `locals`.
+fn slow_to_compile(functions: usize, locals: usize) -> Vec<u8> {
     let mut more = MEMORY.to_owned();
     for _ in 0..functions {
         more += "(func (param i32) (result i32)";
-        more += &" (local i32)".repeat(LOCALS);
-        for at in 1..LOCALS * 8 {
-            let (one, other, third) = (at % LOCALS, at * 7 % LOCALS, at * 13 % LOCALS);
+        more += &" (local i32)".repeat(locals);
+        for at in 1..locals * 8 {
+            let (one, other, third) = (at % locals, at * 7 % locals, at * 13 % locals);
             let _ = write!(
                 more,
                 "(block (br_if 0 (local.get {one})) (local.set {other} (i32.add (local.get {other}) (local.get {third}))))"
@@ -346,7 +346,7 @@ fn a_check_returns_the_manifest_or_the_reason_for_a_refusal() {
 
 #[test]
 fn the_check_of_a_module_that_compiles_too_slowly_is_stopped() {
-    let module = slow_to_compile(20);
+    let module = slow_to_compile(80, 300);
     assert!(module.len() < MODULE_BYTES_MAX);
     let stopped = check(&module, MEMORY_BYTES, 1);
     assert_eq!(
@@ -360,7 +360,7 @@ fn the_check_of_a_module_that_compiles_too_slowly_is_stopped() {
 
 #[test]
 fn a_module_that_needs_too_much_memory_to_compile_is_not_accepted() {
-    let module = slow_to_compile(1);
+    let module = slow_to_compile(1, 1000);
     // The smallest address space in which a small module can be checked on this machine.
     let small = assembled(&text(&manifest("a", "1.0.0"), MEMORY));
     let enough = (1..64).map(|step| step * (16 << 20)).find(|bytes| {
