@@ -191,11 +191,11 @@ impl Snapshotter {
     async fn watch_store_name(&self) -> Infallible {
         let mut orders = self.orders.subscribe();
         loop {
-            sleep(IDLE_INTERVAL).await;
             // A new store is named as soon as the control plane allows it.
             let is_to_be_named = orders.wait_for(|orders| orders.platform.is_some()).map(drop);
             let _ = timeout(NAME_CHECK_INTERVAL, is_to_be_named).await;
             self.check_name().await;
+            sleep(IDLE_INTERVAL).await;
         }
     }
 

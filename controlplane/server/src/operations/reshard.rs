@@ -22,7 +22,7 @@ use tenure_types::{ClusterSpec, EvictionPolicy, NodeId, StreamId, WallTime};
 use super::create_cluster::added_shards;
 use super::delete_cluster::{removals, restoring_from};
 use crate::service::{ApiError, Call, Code, Decision};
-use crate::snapshots::{idle, lacking, next_begin, obstacle};
+use crate::snapshots::{idle, lacking, next_begin, obstacle, responding};
 use crate::text::data_node;
 use crate::view::View;
 use crate::waits::{follows, loaded, not_loaded, not_started, without_generation};
@@ -64,7 +64,8 @@ pub(super) fn plan(
     if streams.len() != usize::from(spec.shards) {
         return Err(ApiError::conflict());
     }
-    if idle(view, view.now).is_some() {
+    // A snapshotter that has just started has not named its store yet. The first step waits for that.
+    if idle(view, view.now).is_some() && responding(view, view.now).all(|one| one.store.is_some()) {
         let detail = "new shards need snapshots, but no snapshotter is active: ask the operator to start one";
         return Err(ApiError::new(Code::NoCapacity, detail));
     }

@@ -179,6 +179,20 @@ async fn a_resharding_that_cannot_work_is_refused_with_what_to_do() {
 }
 
 #[tokio::test]
+async fn a_resharding_waits_for_a_snapshotter_that_has_just_started() {
+    let mut fleet = Fleet::with_two_shards().await;
+    let mut starting = fleet.world().await.snapshotters[0].clone();
+    starting.store = None;
+    fleet.put(Write::PutSnapshotter(starting)).await;
+    let reply = fleet.patch(SHOP, &json!({"shards": 3})).await;
+    assert_eq!(reply.is(), (202, ""), "{}", reply.text);
+    while fleet.phase().await.is_some() {
+        fleet.step(true).await;
+    }
+    assert_eq!(fleet.operation(&reply).await["state"], "SUCCEEDED");
+}
+
+#[tokio::test]
 async fn the_switch_waits_for_every_node_and_the_new_shards_get_the_new_settings() {
     let mut fleet = Fleet::with_two_shards().await;
     let body = json!({"shards": 3, "memory_bytes": 128 * MIB, "replicas": 0});
