@@ -150,7 +150,7 @@ pub enum Why {
 /// Input of the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
-    /// An owner change is imminent: a request has reached a sleeping replica, the owner stops executing, or a parent is sealed.
+    /// An owner change is imminent: a request has reached a sleeping replica, the owner stops or falls silent, or a parent is sealed.
     ChangeExpected,
     /// The replica was restarted from dormancy, so its shard is known to have been asleep.
     Resumed,

@@ -33,6 +33,8 @@ pub struct Facts {
     pub is_named_primary: bool,
     /// Whether the newest known epoch belongs to another node.
     pub knows_other_owner: bool,
+    /// Whether the replica follows an owner whose lease has expired. The control plane may then fence for this replica at any moment.
+    pub is_owner_silent: bool,
     /// Whether the last call to the log has failed.
     pub awaits_log: bool,
     /// Whether the replica follows, and lags by [`STALENESS_MAX`] or more.
@@ -186,7 +188,7 @@ impl Life {
             Standing::Primary | Standing::Asleep | Standing::Outdated | Standing::Broken | Standing::Sealed => false,
         };
         // Other nodes may learn of a new epoch before its owner does. The clients that they redirect here must not be redirected back.
-        let is_next = || phase.is_taking_over() || phase.is_resting() || phase.is_close();
+        let is_next = || phase.is_taking_over() || phase.is_resting() || phase.is_close() || facts.is_owner_silent;
         let awaits_owner = match phase.is_asleep() {
             // The first request starts the timeout.
             true => is_changing || !facts.is_requested,

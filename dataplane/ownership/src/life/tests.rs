@@ -295,6 +295,7 @@ fn status_named(row: &str) -> (Life, Status) {
         is_planned: has("planned"),
         is_named_primary: !has("other"),
         knows_other_owner: has("other"),
+        is_owner_silent: has("silent"),
         awaits_log: has("no-log"),
         is_stale: has("stale"),
         is_arriving: has("arriving"),

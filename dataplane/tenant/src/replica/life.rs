@@ -184,6 +184,7 @@ impl Replica {
             is_planned: self.topology.layout().resharding.is_some() || self.topology.is_in_handover(stream),
             is_named_primary: shard.is_some_and(|shard| shard.primary == node),
             knows_other_owner: self.topology.owner_of(stream).is_some_and(|owner| owner != node),
+            is_owner_silent: self.follows_silent_owner(),
             awaits_log: self.health.awaits_log.get(),
             is_stale: follows && state.freshness.staleness(now) >= STALENESS_MAX,
             is_arriving: lacks_promised && shard.is_some_and(|shard| cluster.is_moving(shard)),

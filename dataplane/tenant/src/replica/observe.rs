@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use tenure_ownership::life::Event;
 use tenure_types::StreamId;
 use tokio::time::Duration;
 
@@ -94,7 +95,11 @@ impl StreamObservers {
         let replica = self.replicas.get(stream).filter(|replica| replica.phase().polls())?;
         replica.health.awaits_log.set(false);
         replica.note_tail(*asked_at, status.description.tail);
+        let was_silent = replica.follows_silent_owner();
         replica.signals.observed.send_replace(Some(*status));
+        if !was_silent && replica.follows_silent_owner() {
+            replica.advance(Event::ChangeExpected);
+        }
         replica.due_in(status)
     }
 }

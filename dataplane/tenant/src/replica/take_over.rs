@@ -199,6 +199,15 @@ impl Replica {
         self.status().is_settled(self.is_served_elsewhere())
     }
 
+    /// Whether the replica follows, and the newest status shows an owner that has let its lease expire.
+    pub(super) fn follows_silent_owner(&self) -> bool {
+        let is_silent = |status: &StreamStatus| {
+            let current = status.description.ownership.filter(|current| !current.released);
+            current.is_some_and(|current| status.last_request_age >= current.lease.as_duration())
+        };
+        self.phase().follower().is_some() && self.signals.observed.borrow().as_ref().is_some_and(is_silent)
+    }
+
     /// Whether another node owns the shard, and is in contact with the log. `None` without a status.
     pub(super) fn is_served_elsewhere(&self) -> Option<bool> {
         self.signals.observed.borrow().map(|status| {

@@ -428,6 +428,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "replica::tests::loss::lost_records_disappear_from_all_replicas_and_the_shard_continues_with_the_rest",
     },
     Mutation {
+        name: "silent-owner",
+        file: "dataplane/ownership/src/life/status.rs",
+        text: " || facts.is_owner_silent;",
+        without: ";",
+        target: "--package tenure-tenant --lib",
+        test: "connection::tests::handover::a_replica_redirects_no_request_to_a_silent_owner",
+    },
+    Mutation {
         name: "message-after-read",
         file: "dataplane/tenant/src/connection/run.rs",
         text: "turn.deliver_messages(|| self.output.newest_ticket());",

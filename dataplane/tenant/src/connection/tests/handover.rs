@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tenure_ownership::Standing;
-use tenure_types::{Epoch, NodeId};
+use tenure_types::{ClusterMode, Epoch, NodeId};
 
 use crate::layout::{ClusterLayout, ReplicaLayout};
 use crate::testing::{LEASE, Peer, Served, cluster, request, serve, serve_again, serve_peer, until};
@@ -70,6 +70,24 @@ async fn requests_to_a_restarted_primary_wait_for_the_next_owner() {
     until_read(&served, &mut peer, "SET a b").await;
     served.fence_for(OTHER, Epoch::new(1)).await;
     peer.expect(MOVED).await;
+}
+
+/// The control plane may fence for this replica. The owner's restarted node can learn that first, and redirect the client back.
+#[tokio::test(flavor = "local")]
+async fn a_replica_redirects_no_request_to_a_silent_owner() {
+    let mut cluster = on_two_nodes();
+    (cluster.shards[0].primary, cluster.spec.mode) = (OTHER, Some(ClusterMode::Cluster));
+    let (served, mut peer) = serve_peer(cluster).await;
+    served.clock.advance(LEASE * 2);
+    served.fence_for(OTHER, Epoch::NONE).await;
+    peer.ask("SET a b", MOVED).await;
+    served.clock.advance(LEASE);
+    until(|| served.replica.awaits_owner()).await;
+    until_read(&served, &mut peer, "SET a b").await;
+    served.clock.advance(LEASE / 2);
+    until(|| served.replica.phase().owns()).await;
+    served.renew().await;
+    peer.expect("+OK\r\n").await;
 }
 
 #[tokio::test(flavor = "local")]
