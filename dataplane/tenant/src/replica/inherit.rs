@@ -30,7 +30,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum catch-up time of a child that counts as close to a parent. Clients wait about this long after the seal.
 const CLOSE_WITHIN: Duration = Duration::from_millis(150);
 
-/// Number of batches within which a child counts as close, however long they take. This is the best case with a high-latency log: each
+/// Number of batches within which a child counts as close, however long they take. With a slow log it can't do better: each
 /// batch takes a round trip, and the first may end before the tail.
 const CLOSE_BATCHES: u32 = 2;
 

@@ -4,7 +4,7 @@
 //! sending a release it never serves that epoch again, whatever the log answers.
 //! An owner that can't catch up from the log alone abandons the epoch at once, and loads like any replica. It stops renewing, so another
 //! replica can take over while this one waits for the object store or an upgrade.
-//! A turn that the previous owner left incomplete is dropped, and the first record of the new owner marks that. An owner that can't
+//! If the previous owner logged only part of a turn, the new one drops that part, and says so in its first record. An owner that can't
 //! complete its own write, because the log is full, abandons the shard and drops that write.
 
 use std::rc::Rc;

@@ -64,7 +64,8 @@ async fn seal_of(replica: &Replica, stream: StreamId) -> Option<u64> {
 }
 
 impl Replica {
-    /// Whether the owner can seal now: all earlier leases have expired, and the log accepts writes. `waited`: time since it was due.
+    /// Whether the owner can seal now: it is the primary, the log accepts writes, and no script runs. A script counts only until
+    /// `waited`, the time since the seal was due, exceeds [`SCRIPT_TIMEOUT`].
     fn can_seal(&self, waited: Duration) -> bool {
         let state = self.state.borrow();
         let is_quiet = state.script.is_none() || waited > SCRIPT_TIMEOUT;
@@ -109,7 +110,7 @@ impl Replica {
         Refusal::Sealed(Moved::text(slot.and_then(|slot| Moved::of(slot, &cluster))).into())
     }
 
-    /// Whether the shard currently has slots. Others export no metrics: they would appear to lack a primary, and keys would count twice.
+    /// Whether the shard currently has slots. One without exports no metrics: it would seem to lack a primary, and keys would count twice.
     pub(crate) fn has_slots(&self) -> bool {
         let layout = self.topology.layout();
         let pending = layout.resharding.iter().filter(|resharding| !resharding.is_sealing);

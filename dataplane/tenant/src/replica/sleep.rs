@@ -56,7 +56,7 @@ impl Sleep {
     }
 }
 
-/// Resolves when the log shows a released epoch, the cluster is idle, and no handover is pending.
+/// Resolves when the log shows a released epoch, the replica is not [wanted](Replica::is_wanted), and no handover is pending.
 pub(super) async fn sleep_due(replica: &Replica) {
     let mut observed = replica.signals.observations();
     loop {
@@ -100,7 +100,7 @@ pub(super) async fn wake(replica: &Replica) {
     replica.advance(Event::GotRoom);
 }
 
-/// Resolves when the replica must wake: on activity, or on a polled status for which [`sleep_due`] did not resolve.
+/// Resolves when the replica must wake: on activity, or when the log shows that it may not sleep.
 async fn wanted(replica: &Replica) {
     let (mut layouts, mut changes) = (replica.topology.layout_changes(), replica.sleep.changes());
     let mut observed = replica.signals.observations();
@@ -228,7 +228,7 @@ impl Replica {
         (status, if self.has_takeover_priority() { 0 } else { rank + 1 })
     }
 
-    /// Requests a probe of the primaries. All clients are woken afterwards.
+    /// Requests a probe of the primaries. Waiting requests are tried again when it ends.
     pub(crate) fn request_probe(&self) {
         self.sleep.probe_wanted.notify_one();
     }

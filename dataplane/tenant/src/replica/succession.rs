@@ -76,7 +76,7 @@ impl Incumbent {
         Rc::clone(&known)
     }
 
-    /// Like [`Replica::metered`], but the tenant isn't billed while `is_stranger` is true.
+    /// Like [`Replica::metered`], but the tenant isn't billed while the client `is_stranger`: before its login.
     pub(crate) async fn metered<F: Future>(&self, is_stranger: impl Fn() -> bool, future: F) -> F::Output {
         let mut future = pin!(future);
         poll_fn(|cx| self.get().meter(&is_stranger, || future.as_mut().poll(cx))).await
@@ -104,7 +104,7 @@ pub(super) async fn watch_switch(replica: &Replica) -> Infallible {
     pending().await
 }
 
-/// Resolves when a loaded replica holds its address. Forces the succession if the predecessor has failed, and can't read its seal.
+/// Resolves when a loaded replica holds its address. Takes it by force if the predecessor has stopped, or is stranded before its seal.
 pub(super) async fn claim_address(replica: &Replica) {
     while let Some(before) = replica.predecessor() {
         // A loaded child proves only that its own parents are sealed. Any other stranded predecessor may still be needed to seal its shard.
