@@ -53,6 +53,8 @@ pub mod reason {
     pub const LAST_REPLICA: &str = "last-replica";
     /// `no-capacity`: nodes or URLs lack a free port.
     pub const NO_PORT: &str = "no-port";
+    /// `no-capacity`: no snapshotter is active, or it is too small for a shard.
+    pub const NO_SNAPSHOTTER: &str = "no-snapshotter";
     /// `not-a-replica`: the shard sleeps, so it has no primary.
     pub const ASLEEP: &str = "asleep";
 }

@@ -2,6 +2,7 @@
 //! Guarantees that a new cluster and a changed one pass the same checks. A new cluster is a change of the defaults.
 
 use sha2::{Digest, Sha256};
+use tenure_admin::reason;
 use tenure_control_model::{Cluster, Plugin, Tenant, check_quotas, size};
 use tenure_types::{ClusterMode, ClusterSettings, ClusterSpec, EvictionPolicy};
 
@@ -28,7 +29,7 @@ pub(crate) fn changed(before: &Cluster, requested: &ClusterSettings) -> Result<C
     if let Some(max) = memory_bytes_max.filter(|max| *max < memory_bytes) {
         let (max, min) = (size(max), size(memory_bytes));
         let rule =
-            format!("at least the memory that a shard begins with, {min}, but it is {max}: ask for less of that, too");
+            format!("at least the memory that a shard begins with, {min}, but it is {max}: raise this, or lower that");
         return Err(ApiError::invalid_field("/memory_bytes_max", rule));
     }
     let highest = ClusterSpec::request_bytes_highest(memory_bytes);
@@ -132,7 +133,7 @@ pub(crate) fn check_limits(
             "a shard of {wanted} would get no snapshots, because the snapshotter loads at most {loadable}: ask the operator to \
              raise its memory_bytes"
         );
-        return Err(ApiError::new(Code::NoCapacity, detail));
+        return Err(ApiError::new(Code::NoCapacity, detail).because(reason::NO_SNAPSHOTTER));
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use tenure_admin::reason;
 use tenure_control_model::{
     Beginning, Change, Cluster, ClusterId, Lineage, Operation, Phase, PlacementRequest, Replica, ReplicaState,
     Resharding, Shard, Stage, Standing, Write, place_at, size, slots_of,
@@ -67,7 +68,7 @@ pub(super) fn plan(
     // A snapshotter that has just started has not named its store yet. The first step waits for that.
     if idle(view, view.now).is_some() && responding(view, view.now).all(|one| one.store.is_some()) {
         let detail = "new shards need snapshots, but no snapshotter is active: ask the operator to start one";
-        return Err(ApiError::new(Code::NoCapacity, detail));
+        return Err(ApiError::new(Code::NoCapacity, detail).because(reason::NO_SNAPSHOTTER));
     }
     let request = PlacementRequest {
         engine_min: view

@@ -114,6 +114,7 @@ fn hint_of_reason(reason: &str) -> Option<&'static str> {
         reason::HOST_OF_URLS => "set [clients] host to a name for all data nodes, or drain with --keep-clients",
         reason::LAST_REPLICA => "start, undrain or add a data node",
         reason::NO_PORT => "operate/many-clusters.md in the book says which clusters need ports",
+        reason::NO_SNAPSHOTTER => "operate/sizing.md in the book tells the operator what snapshotters need",
         reason::ASLEEP => "wake it, for example with GET of one of its keys, then try again",
         _ => return None,
     })

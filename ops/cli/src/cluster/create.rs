@@ -6,8 +6,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde::Serialize;
-use tenure_admin::{Cluster, ClusterChange, CreateCluster, Restore, calls};
+use tenure_admin::{Cluster, ClusterChange, CreateCluster, DeletedCluster, Restore, calls};
 use tenure_program::failure::Failure;
+use tenure_program::printable::printable;
 
 use super::settings::Settings;
 use super::{address, details, password};
@@ -87,6 +88,12 @@ pub(super) fn create_cluster(name: String, restore: Option<Restore>, new: NewClu
     let given = password::from_file(new.password_file.as_deref())?;
     let generated = given.is_none().then(password::generate);
     let tenant = new.tenant.resolve(&client)?;
+    if let Some(source) = restore.as_ref().and_then(|restore| restore.cluster.as_deref())
+        && let Some(deleted) = deleted_source(&client, &tenant, source)?
+    {
+        let (id, at) = (printable(&deleted.id), output::time(&deleted.restorable.to));
+        say(&format!("source: cluster {id}, which was deleted at {at}"));
+    }
     let body = CreateCluster {
         name,
         settings: new.settings.requested(&client, &tenant, Vec::new())?,
@@ -106,6 +113,13 @@ pub(super) fn create_cluster(name: String, restore: Option<Restore>, new: NewClu
         return client.output.show(&change, || details::plan(&change));
     }
     finish(&client, change, generated.as_deref(), &new.waiting)
+}
+
+/// Returns the deleted cluster that a name stands for. That is an earlier one than the user may think if the last had no final snapshot.
+fn deleted_source(client: &ApiClient, tenant: &str, name: &str) -> Result<Option<DeletedCluster>, Failure> {
+    let deleted = client.all(usize::MAX, |page| calls::list_deleted_clusters(tenant, page))?;
+    let newest = deleted.items.into_iter().rfind(|cluster| cluster.name == name);
+    Ok(newest.filter(|_| client.send(calls::get_cluster(tenant, name)).is_err()))
 }
 
 /// Shows the new cluster: at once, or with `--wait` when it is ready.

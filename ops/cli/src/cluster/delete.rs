@@ -37,9 +37,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let tenant = arguments.tenant.resolve(&client)?;
     let name = &arguments.name;
     let target = printable(&format!("{tenant}/{name}"));
-    arguments
-        .confirm
-        .ask(&format!("delete cluster {target} and all data in it"), name)?;
+    let for_good = if arguments.no_final_snapshot { ", for good" } else { "" };
+    let question = format!("delete cluster {target} and all data in it{for_good}");
+    arguments.confirm.ask(&question, name)?;
     let options = calls::Deletion {
         final_snapshot: arguments.no_final_snapshot.then_some(false),
         retain_seconds: arguments.retain,
@@ -50,25 +50,34 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let has_snapshot = operation.steps.iter().any(|step| step.name == Step::FINAL_SNAPSHOT);
     if !has_snapshot && !arguments.no_final_snapshot {
-        say("no final snapshot is made: the cluster has never served, or the platform has no snapshotter");
+        say(
+            "no final snapshot is made: an earlier request chose so, the cluster never served, or there is no snapshotter",
+        );
     }
+    let say_how_to_undo = || {
+        if has_snapshot {
+            let restore = format!("tenure cluster restore {name} --from {name} --tenant {tenant}");
+            say(&printable(&format!("to undo: {restore}")));
+        }
+    };
     if !arguments.waiting.wait {
         say_how_to_wait(&operation);
+        say_how_to_undo();
         let state = word(&change.cluster.state);
         change.operation = Some(operation);
         return client.output.show(&change, || format!("cluster {target} is {state}\n"));
     }
     let operation = follow::wait_for_end(&client, operation, arguments.waiting.timeout.timeout)?;
     let outcome = follow::outcome(&operation);
-    let verb = if outcome.is_ok() { "is" } else { "could not be" };
-    if outcome.is_ok() && has_snapshot {
-        say(&printable(&format!(
-            "to undo: tenure cluster restore {name} --from {name} --tenant {tenant}"
-        )));
+    let result = match &operation.error {
+        _ if outcome.is_ok() => "is deleted",
+        Some(error) if error.code == "superseded" => "is left to a later deletion",
+        Some(_) | None => "could not be deleted",
+    };
+    if outcome.is_ok() {
+        say_how_to_undo();
     }
     change.operation = Some(operation);
-    let shown = client
-        .output
-        .show(&change, || format!("cluster {target} {verb} deleted\n"));
+    let shown = client.output.show(&change, || format!("cluster {target} {result}\n"));
     outcome.and(shown)
 }

@@ -174,6 +174,12 @@ async fn a_deleted_cluster_is_restored_with_its_url_and_every_acknowledged_write
         check_keys(&client, 0..round * 10 - 9).await;
         write_keys(&client, 1..11).await;
     }
+    // The name now stands for the second cluster, not for the last.
+    let listed = run("cluster list --deleted").out;
+    let second = listed.lines().last().and_then(|row| row.split_whitespace().nth(1));
+    run("cluster delete shop --yes --wait --no-final-snapshot");
+    let said = run("cluster restore shop --from shop --dry-run").err;
+    assert!(said.contains(&format!("source: cluster {}", second.unwrap())), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
