@@ -42,7 +42,7 @@ async fn a_sample_belongs_to_one_connection_and_ends_with_it() {
     let mut sampler = served.connect().await;
     take(&mut sampler).await;
     until(|| served.replica.frontend.clients.memory_bytes() > Image::SAMPLE_BYTES_MAX).await;
-    other.ask("MEMORY SAMPLE 1", "-ERR client ").await;
+    other.ask("MEMORY SAMPLE 1", "-SAMPLING client ").await;
     other.skip_until("is sampling this shard already\r\n").await;
     other.ask("GET a", "$-1\r\n").await;
     drop(sampler);
