@@ -84,7 +84,9 @@ fn allows(schema: &Value, value: &Value) -> bool {
             Value::Null => is("null"),
             Value::Bool(_) => is("boolean"),
             Value::Number(number) => {
+                // The document's widest format, int64, is signed.
                 is("integer")
+                    && number.is_i64()
                     && number
                         .as_u64()
                         .is_some_and(|whole| is_within(whole, "minimum", "maximum"))
@@ -212,7 +214,7 @@ fn each(value: &Value) -> impl Iterator<Item = &Value> {
 
 #[cfg(test)]
 mod tests {
-    use tenure_admin::{CreateCluster, CreateJoinToken, RunCommands};
+    use tenure_admin::{CreateCluster, CreateJoinToken, FreePorts, RunCommands};
 
     use super::*;
 
@@ -241,6 +243,8 @@ mod tests {
 /tags: pairs of a key (1 to 63 letters, digits and -_./:) and a value (up to 255 bytes without control characters)
 /tls: true or false"
         );
+        let beyond_int64 = json!({"older_than_seconds": 1_u64 << 63});
+        assert!(errors::<FreePorts>(&beyond_int64).starts_with("/older_than_seconds: "));
         for roles in [json!([]), json!(["log", "x"])] {
             let expected = "/roles: a list of 1 to 3 elements, each log, data or snapshot";
             assert_eq!(errors::<CreateJoinToken>(&json!({ "roles": roles })), expected);

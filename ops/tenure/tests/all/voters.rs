@@ -15,7 +15,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::support::quorum::owner::{Owner, stream};
 use crate::support::quorum::{Quorum, ends_with_message, follower, leader};
-use crate::support::wait::{TIMEOUT, until_true};
+use crate::support::wait::until_true;
 
 const fn node(number: u64) -> NodeId {
     NodeId::new(number)
@@ -354,7 +354,7 @@ async fn log_nodes_are_upgraded_in_the_worst_order_and_cannot_be_downgraded() {
             quorum.kill_leader(log.as_ref()).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, leads_again)
+    tokio::time::timeout(crate::support::wait::TIMEOUT, leads_again)
         .await
         .expect("it leads again");
     load.wait_for_writes().await;

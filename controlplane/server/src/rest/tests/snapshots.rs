@@ -370,7 +370,7 @@ async fn only_the_platform_raises_the_limit_of_an_archive_and_no_fork_inherits_i
         (&of_tenant, None, 200),
         (&of_tenant, Some(default), 200),
         (&of_tenant, Some(default + 1), 403),
-        (&of_platform, Some(u64::MAX), 200),
+        (&of_platform, Some(u64::MAX >> 1), 200),
     ] {
         let mut body = restore(json!({"cluster": "shop", "at": time(platform.ago(60))}));
         body["archive_bytes_max"] = json!(bytes);
