@@ -148,7 +148,7 @@ impl Backups {
             }
             Ok(to.flush()?)
         });
-        self.store.objects.read(&name.path(), bytes, sender).await?;
+        self.store.objects.read(&name.path(), 0..bytes, sender).await?;
         joined(opening.await)
     }
 }

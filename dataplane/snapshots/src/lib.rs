@@ -8,7 +8,7 @@
 //!   control plane ◀── exchange ──▶ snapshotter ─── scheduler: equal time for tenants ───▶ round, origin
 //!                                                                                              │      │
 //!                     history: log, else archive ──▶ replay ──▶ image ──▶ RDB file, manifest ◀─┴──────┘
-//!   data nodes ── Store::load_newest ──▶ newest intact snapshot
+//!   data node: Store::serve_newest ── socket ──▶ process of the tenant: load_newest
 //! ```
 
 mod accepted;
@@ -29,6 +29,7 @@ mod objects;
 mod orders;
 mod origin;
 mod outage;
+mod parser;
 mod pipe;
 mod position;
 mod replay;
@@ -45,8 +46,9 @@ pub use backups::{BackupError, BackupName, Backups, RecoveryKey};
 pub use compression::decompressed;
 pub use manifest::{Manifest, ManifestError};
 pub use objects::ObjectError;
+pub use parser::{Loaded, ParserError, load_newest};
 pub use snapshotter::{Snapshotter, SnapshotterOptions};
-pub use store::{Bucket, Copied, Copier, CopyError, Damage, LoadError, Loaded, OnProgress, OpenError, Store};
+pub use store::{Bucket, Copied, Copier, CopyError, Damage, LoadError, OnProgress, OpenError, Store};
 
 /// Formats an error with all its causes, separated by colons.
 fn error_chain(error: &dyn std::error::Error) -> String {

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::{Path as FilePath, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -44,6 +45,8 @@ pub(crate) struct RetryPolicy {
     pub(crate) attempts: u32,
     /// Pause after the first failed attempt. Doubles after each further one.
     pub(crate) pause: Duration,
+    /// Time for which a parser may neither take bytes nor answer. `None` in tests whose paused clock would pass it at once.
+    pub(crate) parser: Option<Duration>,
 }
 
 impl Default for RetryPolicy {
@@ -52,6 +55,7 @@ impl Default for RetryPolicy {
             request: Duration::from_secs(20),
             attempts: 4,
             pause: Duration::from_millis(200),
+            parser: Some(Duration::from_secs(60)),
         }
     }
 }
@@ -87,6 +91,12 @@ pub enum ObjectError {
         /// Error of the store.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
+    /// One of the other errors, in the process that has the store.
+    #[error("{reason}")]
+    Forwarded {
+        /// Text of the error, with its causes.
+        reason: String,
+    },
 }
 
 impl ObjectError {
@@ -109,7 +119,7 @@ impl ObjectError {
     pub(crate) fn is_answer(&self) -> bool {
         match self {
             Self::Missing { .. } | Self::Exists { .. } => true,
-            Self::TimedOut { .. } | Self::Failed { .. } => false,
+            Self::TimedOut { .. } | Self::Failed { .. } | Self::Forwarded { .. } => false,
         }
     }
 }
@@ -141,7 +151,7 @@ pub(crate) struct Objects {
     /// Folder of the store, if it is one. Its existence is checked, since the missing folder of an unmounted volume would look like an
     /// empty store.
     folder: Option<PathBuf>,
-    retry_policy: RetryPolicy,
+    pub(crate) retry_policy: RetryPolicy,
     pub(crate) counts: Arc<Counts>,
     /// Cache of manifests, maintained by `store`. All handles to the store share it.
     pub(crate) manifests: Arc<Mutex<CachedManifests>>,
@@ -338,10 +348,17 @@ impl Objects {
         done.map(|()| is_complete)
     }
 
-    /// Reads the first `bytes` of a large object and sends them in pieces. Stops early if the receiver is closed.
-    pub(crate) async fn read(&self, path: &Path, bytes: u64, to: mpsc::Sender<Bytes>) -> Result<(), ObjectError> {
-        let piece = PIECE_BYTES as u64;
-        let ranges = (0..bytes.div_ceil(piece)).map(|number| number * piece..((number + 1) * piece).min(bytes));
+    /// Reads a range of a large object and sends it in pieces. Stops early if the receiver is closed.
+    pub(crate) async fn read(
+        &self,
+        path: &Path,
+        bytes: Range<u64>,
+        to: mpsc::Sender<Bytes>,
+    ) -> Result<(), ObjectError> {
+        let end = bytes.end;
+        let ranges = bytes
+            .step_by(PIECE_BYTES)
+            .map(|start| start..end.min(start + PIECE_BYTES as u64));
         let mut pieces = stream::iter(ranges)
             .map(|range| self.send(path, move || self.store.get_range(path, range.clone())))
             .buffered(PIECES_IN_FLIGHT);

@@ -389,7 +389,7 @@ impl Rounds {
         };
         let (to, from) = pipe::to_thread();
         let reading = spawn_blocking(move || importing.read(from));
-        let (given, read) = tokio::join!(self.store.objects.read(&path, found.size, to), reading);
+        let (given, read) = tokio::join!(self.store.objects.read(&path, 0..found.size, to), reading);
         given?;
         let read = read?;
         if let Err(OriginError::Rdb { .. }) = &read {

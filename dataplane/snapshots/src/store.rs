@@ -28,7 +28,7 @@ use tokio::sync::Semaphore;
 pub use self::bucket::Bucket;
 pub use self::copy::{Copied, Copier, CopyError};
 pub(crate) use self::list::{Snapshot, StreamContents};
-pub use self::load::{Damage, LoadError, Loaded, OnProgress};
+pub use self::load::{Damage, LoadError, OnProgress};
 
 pub(crate) use self::put::{Draft, PutError};
 use crate::metrics::Counts;

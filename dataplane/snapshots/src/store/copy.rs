@@ -190,7 +190,7 @@ async fn read(from: &Objects, path: &Path, bytes: u64, on: Option<mpsc::Sender<B
         }
         hash.digest128()
     };
-    let (read, hash) = tokio::join!(from.read(path, bytes, sender), hashing);
+    let (read, hash) = tokio::join!(from.read(path, 0..bytes, sender), hashing);
     read.map(|()| hash)
 }
 

@@ -1,33 +1,34 @@
-//! Loading of snapshots.
+//! Loading of snapshots: gives their files to a parser.
+//! Guarantees that a parser learns whether a file was intact before it uses the data, and that a slow one holds up no other. Parses nothing.
 
 use std::io::{self, Read};
+use std::os::unix::net::UnixStream;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use object_store::path::Path;
 use tenure_engine::rdb::{self, Limits, RdbError, Subset};
 use tenure_engine::{Image, ImageOptions, Mode, Slots};
 use tenure_types::StreamId;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinError, spawn_blocking};
-use tracing::warn;
+use tokio::time::timeout;
+use tracing::{debug, warn};
 
 use super::Store;
 use crate::manifest::{Manifest, ManifestError};
 use crate::names::SnapshotName;
 use crate::objects::{ObjectError, PIECE_BYTES};
+use crate::parser::{Answer, Loaded, ParserError, Patience, Peer, Request, load_newest};
 use crate::pipe::{self, Checksum, PieceReader};
 
 /// Maximum number of pieces of one file in memory: those in flight, one that is queued, and the one that is being read.
 const PIECES_OF_ONE_MAX: u32 = 5;
 
-/// Data of a snapshot.
-#[derive(Debug)]
-pub struct Loaded {
-    /// Description of the snapshot, with the position where the log continues.
-    pub manifest: Manifest,
-    /// Data of the shard.
-    pub image: Image,
-}
+/// Time for one piece after which a parser loses its permits and the pieces that were read ahead. It keeps only that piece.
+const PIECE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Error when loading a snapshot.
 #[derive(Debug, thiserror::Error)]
@@ -54,6 +55,12 @@ pub enum LoadError {
     /// The keys need more memory than the caller allows.
     #[error("the keys of the snapshot need too much memory")]
     TooLarge,
+    /// The parser failed.
+    #[error(transparent)]
+    Parser(#[from] ParserError),
+    /// The parser has lost its connection to the store.
+    #[error("the node has stopped sending the snapshot")]
+    Closed(#[from] io::Error),
     /// A worker thread panicked, or the process is stopping.
     #[error("the loading thread ended unexpectedly")]
     Ended(#[from] JoinError),
@@ -84,6 +91,12 @@ pub enum Damage {
         /// Actual checksum.
         found: u32,
     },
+    /// The parser cannot read the RDB file, or finds other data than was written.
+    #[error("{reason}")]
+    Content {
+        /// Text of the parser.
+        reason: String,
+    },
     /// The RDB file cannot be parsed.
     #[error(transparent)]
     Rdb(#[from] RdbError),
@@ -105,10 +118,32 @@ pub enum Damage {
 pub type OnProgress = Arc<dyn Fn(&Manifest, u64) + Send + Sync>;
 
 impl Store {
-    /// Loads the newest intact snapshot. Returns `None` if there are no snapshots. Damaged ones are logged and skipped. If the object store
-    /// does not answer, an error is returned, since it may have snapshots.
-    ///
-    /// Loads only the keys of `subset`.
+    /// Gives the newest intact snapshot to [`load_newest`] at the other end of the socket. Damaged ones are logged and skipped. Does not
+    /// trust the other side, and ends if that closes the socket or does nothing for a minute. Needs a runtime with I/O.
+    pub fn serve_newest(&self, stream: StreamId, socket: UnixStream) -> BoxFuture<'static, ()> {
+        let store = self.clone();
+        let serving = async move {
+            let (timeout, left) = (store.objects.retry_policy.parser, Duration::MAX);
+            let mut peer = Peer::new(socket, timeout.map(|timeout| Patience { timeout, left }))?;
+            let last = match store.give_first_intact(&mut peer, stream).await {
+                Err(LoadError::AllDamaged { snapshots, .. }) => Request::NoSnapshot {
+                    stream: stream.to_bits(),
+                    damaged: snapshots,
+                },
+                Err(LoadError::Store(error)) => Request::StoreFailed(crate::error_chain(&error)),
+                given => return given,
+            };
+            Ok(peer.send(&last, &[]).await?)
+        };
+        // Boxed, so that it is compiled in this package, which is optimized.
+        Box::pin(async move {
+            if let Err(error) = serving.await {
+                debug!(%stream, error = crate::error_chain(&error), "a snapshot was not loaded");
+            }
+        })
+    }
+
+    /// Runs [`serve_newest`](Self::serve_newest), and [`load_newest`] on a thread of this process.
     pub fn load_newest<'a>(
         &'a self,
         stream: StreamId,
@@ -116,59 +151,121 @@ impl Store {
         options: ImageOptions,
         on_progress: OnProgress,
     ) -> BoxFuture<'a, Result<Option<Loaded>, LoadError>> {
-        // Boxed, so that it is compiled in this package, which is optimized.
-        Box::pin(self.load_first_intact(stream, subset, options, on_progress))
+        Box::pin(async move {
+            let ((ours, theirs), (to, loaded), subset) = (UnixStream::pair()?, oneshot::channel(), subset.clone());
+            let load = move || drop(to.send(load_newest(theirs, &subset, options, &*on_progress)));
+            std::thread::Builder::new().spawn(load)?;
+            self.serve_newest(stream, ours).await;
+            loaded.await.map_err(io::Error::other)?
+        })
     }
 
-    async fn load_first_intact(
-        &self,
-        stream: StreamId,
-        subset: &Subset,
-        options: ImageOptions,
-        on_progress: OnProgress,
-    ) -> Result<Option<Loaded>, LoadError> {
+    /// Gives a parser one snapshot after the other, until it has loaded one. Without any, all zero snapshots are damaged.
+    async fn give_first_intact(&self, peer: &mut Peer, stream: StreamId) -> Result<(), LoadError> {
         let mut damaged_names = Vec::new();
         loop {
             // Listed again after each attempt: older snapshots are removed when there are newer ones, even while they are read.
             let names = self.newest_first(stream).await?;
             let Some(name) = names.into_iter().find(|name| !damaged_names.contains(name)) else {
                 let snapshots = damaged_names.len();
-                let all_damaged = LoadError::AllDamaged { stream, snapshots };
-                return if damaged_names.is_empty() {
-                    Ok(None)
-                } else {
-                    Err(all_damaged)
-                };
+                return Err(LoadError::AllDamaged { stream, snapshots });
             };
-            match self
-                .load_named(stream, name, subset, options, Arc::clone(&on_progress))
-                .await
-            {
-                Ok(loaded) => return Ok(Some(loaded)),
+            match self.give_named(peer, stream, name).await {
                 Err(error @ LoadError::Damaged { .. }) => {
                     warn!(%stream, error = crate::error_chain(&error), "skipping a damaged snapshot, trying the previous one");
                     damaged_names.push(name);
                 }
-                Err(error) => return Err(error),
+                given => return given,
             }
         }
     }
 
-    async fn load_named(
-        &self,
-        stream: StreamId,
-        name: SnapshotName,
-        subset: &Subset,
-        options: ImageOptions,
-        on_progress: OnProgress,
-    ) -> Result<Loaded, LoadError> {
+    async fn give_named(&self, peer: &mut Peer, stream: StreamId, name: SnapshotName) -> Result<(), LoadError> {
         let found = self
             .manifest(stream, name)
             .await?
             .unwrap_or(Err(ManifestError::Removed));
         let manifest = found.map_err(|error| self.damaged(name.manifest(stream).as_ref(), error.into()))?;
-        let image = self.load(&manifest, subset.clone(), options, on_progress).await?;
-        Ok(Loaded { manifest, image })
+        self.give(peer, &manifest).await
+    }
+
+    /// Lets a parser load and verify a snapshot.
+    pub(crate) async fn give(&self, peer: &mut Peer, manifest: &Manifest) -> Result<(), LoadError> {
+        let (file, stored) = (Path::from(manifest.file.as_str()), manifest.bytes);
+        let damaged = |damage| self.damaged(&manifest.file, damage);
+        let failed = |error| match matches!(error, ObjectError::Missing { .. }) {
+            true => damaged(Damage::Missing),
+            false => error.into(),
+        };
+        let found = self.objects.head(&file).await.map_err(failed)?.size;
+        if found != stored {
+            return Err(damaged(Damage::Bytes { stored, found }));
+        }
+        let check = |read: Result<Checksum, ObjectError>| match (read.map_err(failed)?, manifest.crc32c) {
+            (Checksum { bytes: found, .. }, _) if found != stored => Err(damaged(Damage::Bytes { stored, found })),
+            (Checksum { crc32c: found, .. }, stored) if found != stored => {
+                Err(damaged(Damage::Checksum { stored, found }))
+            }
+            _ => Ok(()),
+        };
+        let text = manifest
+            .encode()
+            .map_err(|error| damaged(Damage::Manifest(error.into())))?;
+        peer.send(&Request::Load, text.as_bytes()).await?;
+        let answer = self.give_file(peer, &file, stored, check).await?;
+        if let Answer::Unreadable(reason) = answer {
+            let reason = reason.to_string();
+            return Err(damaged(Damage::Content { reason }));
+        }
+        match matches!(answer, Answer::TooLarge) {
+            true => Err(LoadError::TooLarge),
+            false => Ok(answer.done()?),
+        }
+    }
+
+    /// Sends the pieces of a file for as long as the parser asks for them, and returns its last answer. `check` decides whether the file was
+    /// intact, if the parser reads it to its end.
+    pub(crate) async fn give_file<E: From<ParserError>>(
+        &self,
+        peer: &mut Peer,
+        file: &Path,
+        bytes: u64,
+        check: impl FnOnce(Result<Checksum, ObjectError>) -> Result<(), E>,
+    ) -> Result<Answer, E> {
+        let (mut answer, _) = peer.receive(0).await?;
+        let (mut sum, mut read, mut must_read) = (Checksum::default(), Ok(()), true);
+        while std::mem::take(&mut must_read) && matches!(answer, Answer::More) && sum.bytes < bytes {
+            let rest = sum.bytes..bytes;
+            let count = u32::try_from((bytes - sum.bytes).div_ceil(PIECE_BYTES as u64)).unwrap_or(u32::MAX);
+            // An error would mean that the semaphore is closed, which never happens.
+            let permits = self.load_permits.acquire_many(count.min(PIECES_OF_ONE_MAX)).await;
+            let (to, mut pieces) = mpsc::channel::<bytes::Bytes>(1);
+            let giving = async {
+                while let Some(piece) = pieces.recv().await {
+                    sum.add(&piece);
+                    let mut taken = pin!(peer.ask(&Request::Piece, &piece));
+                    let in_time = timeout(PIECE_TIME_MAX, &mut taken).await;
+                    if matches!(in_time, Ok(Ok(Answer::More))) {
+                        continue;
+                    }
+                    // Ends the reading, too.
+                    drop((permits, pieces));
+                    must_read = in_time.is_err();
+                    return if let Ok(answer) = in_time { answer } else { taken.await };
+                }
+                Ok(Answer::More)
+            };
+            let given;
+            (read, given) = tokio::join!(self.objects.read(file, rest, to), giving);
+            answer = given?;
+        }
+        if matches!(answer, Answer::More) {
+            let checked = check(read.map(|()| sum));
+            let is_intact = checked.is_ok();
+            answer = peer.ask(&Request::End { is_intact }, &[]).await?;
+            checked?;
+        }
+        Ok(answer)
     }
 
     /// Loads and verifies the data of a snapshot. The digest is verified only if all of its keys are in `subset`.
@@ -192,7 +289,7 @@ impl Store {
         let (to, from) = pipe::to_thread();
         let expected = manifest.clone();
         let reading = spawn_blocking(move || read(&expected, &subset, options, from, &*on_progress));
-        let (given, read) = tokio::join!(self.objects.read(&file, stored, to), reading);
+        let (given, read) = tokio::join!(self.objects.read(&file, 0..stored, to), reading);
         match given {
             Err(ObjectError::Missing { .. }) => return Err(self.damaged(&manifest.file, Damage::Missing)),
             given => given?,

@@ -1,5 +1,7 @@
 //! Loading of snapshots: which ones are returned, and which are refused.
 
+use std::io::Write;
+use std::os::unix::net::UnixStream;
 use std::pin::pin;
 use std::sync::{Arc, Barrier, Mutex};
 use std::time::Duration;
@@ -14,6 +16,7 @@ use super::STREAM;
 use super::origins::with_window;
 use super::world::{OPTIONS, RETRY_POLICY, World, Writer, order_of};
 use crate::names::PartName;
+use crate::objects::RetryPolicy;
 use crate::store::PIECES_LOADED_MAX;
 use crate::{LoadError, Loaded, Manifest, OnProgress, Store};
 
@@ -105,6 +108,38 @@ async fn loading_waits_until_enough_pieces_are_free() {
     assert!(waits.is_err(), "{waits:?}");
     drop(others);
     assert_eq!(loading.await.unwrap(), Some(59));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_parser_that_does_nothing_loses_its_permits_and_then_its_connection() {
+    let (world, ..) = with_two_snapshots().await;
+    let store = Store::new(Arc::clone(&world.faulty.inner), RetryPolicy::default());
+    let (ours, mut theirs) = UnixStream::pair().unwrap();
+    theirs.write_all(b"\x06\0\0\0\0\0\0\0\"More\"").unwrap();
+    let mut serving = store.serve_newest(STREAM, ours);
+    for (seconds, held) in [(1, 1), (2, 0)] {
+        assert!(timeout(Duration::from_secs(seconds), &mut serving).await.is_err());
+        assert_eq!(
+            store.load_permits.available_permits() + held,
+            PIECES_LOADED_MAX as usize
+        );
+    }
+    timeout(Duration::from_secs(60), serving).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_slow_parser_gets_the_whole_file() {
+    let (world, mut writer) = World::ordering(order_of(STREAM)).await;
+    writer.write_large(10).await;
+    world.settle().await;
+    let on_progress = |_: &Manifest, read_bytes| {
+        static ONCE: std::sync::Once = std::sync::Once::new();
+        if read_bytes > 0 {
+            ONCE.call_once(|| std::thread::sleep(Duration::from_millis(2100)));
+        }
+    };
+    let loaded = load_with(&world.clean, Arc::new(on_progress)).await.unwrap().unwrap();
+    assert!(loaded.manifest.bytes > 8 << 20);
 }
 
 /// Each load waits until the other one has started.

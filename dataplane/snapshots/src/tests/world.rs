@@ -26,6 +26,7 @@ pub(super) const RETRY_POLICY: RetryPolicy = RetryPolicy {
     request: Duration::from_secs(20),
     attempts: 3,
     pause: Duration::from_millis(1),
+    parser: None,
 };
 
 /// Short timeouts for stores that hang, in real time.
