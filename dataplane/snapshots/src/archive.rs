@@ -89,13 +89,7 @@ impl Part {
         out.put_u32_le(length(self.records.len()));
         out.put_u64_le(self.before.chain.get());
         for record in &self.records {
-            out.put_u32_le(length(record.payload.len()));
-            out.put_u64_le(record.epoch.get());
-            out.put_u64_le(record.incarnation.get());
-            out.put_u64_le(record.written_at.as_unix_millis());
-            out.put_u16_le(record.engine_version.get());
-            out.put_u64_le(record.chain.get());
-            out.put_slice(&record.payload);
+            put_record(&mut out, record);
         }
         out.put_u64_le(self.end().chain.get());
         out.put_u32_le(crc32c::crc32c(&out));
@@ -124,7 +118,7 @@ impl Part {
         };
         let (mut position, mut records) = (before, Vec::new());
         for (lsn, _) in Lsn::all_after(before.tail).zip(0..count) {
-            let record = record(&mut rest)?;
+            let record = take_record(&mut rest)?;
             position = position.after(lsn, &record).ok_or(PartError::Mismatch { at: lsn })?;
             records.push(record);
         }
@@ -147,7 +141,17 @@ pub(crate) fn stored_bytes(record: &Record) -> usize {
     HEAD_BYTES + record.payload.len()
 }
 
-fn record(from: &mut Bytes) -> Result<Record, PartError> {
+pub(crate) fn put_record(out: &mut BytesMut, record: &Record) {
+    out.put_u32_le(length(record.payload.len()));
+    out.put_u64_le(record.epoch.get());
+    out.put_u64_le(record.incarnation.get());
+    out.put_u64_le(record.written_at.as_unix_millis());
+    out.put_u16_le(record.engine_version.get());
+    out.put_u64_le(record.chain.get());
+    out.put_slice(&record.payload);
+}
+
+pub(crate) fn take_record(from: &mut Bytes) -> Result<Record, PartError> {
     if from.remaining() < HEAD_BYTES {
         return Err(PartError::Length);
     }

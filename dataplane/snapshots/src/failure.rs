@@ -36,7 +36,7 @@ impl From<OriginError> for Failure {
             | OriginError::NotSealed { .. }
             | OriginError::Unknown
             | OriginError::Put(_)
-            | OriginError::Ended(_) => false,
+            | OriginError::Parser(_) => false,
         };
         let reason = crate::error_chain(&error);
         Self { reason, is_final }
@@ -60,7 +60,7 @@ impl From<ObjectError> for Failure {
 fn is_final(error: &RoundError) -> bool {
     match error {
         RoundError::Replay(ReplayError::TooLarge { .. } | ReplayError::Unreadable(_)) => true,
-        RoundError::Replay(ReplayError::Newer { .. } | ReplayError::Ended(_))
+        RoundError::Replay(ReplayError::Newer { .. } | ReplayError::Parser(_))
         | RoundError::Log { .. }
         | RoundError::NoStream { .. }
         | RoundError::NoSnapshot { .. }
@@ -73,6 +73,7 @@ fn is_final(error: &RoundError) -> bool {
         | RoundError::OtherStore
         | RoundError::ReadBackDiffers { .. }
         | RoundError::Trim(_)
+        | RoundError::Parser(_)
         | RoundError::Ended(_) => false,
     }
 }

@@ -1,13 +1,14 @@
 //! Snapshots and archived records of shards, in an object store.
 //! Guarantees that every listed snapshot was read back and loaded before, and that the log drops only records that can be restored. If the
 //! object store fails or hangs, snapshots are delayed, and nothing else is affected.
+//! The data of a tenant is read only by a `parser`, which is a process that serves no other tenant.
 //! The control plane decides which streams get snapshots and which snapshotter is active. The log decides which records it trims.
 //! The object store also holds the `backups` of the control plane, and the orders for an `outage` of it.
 //!
 //! ```text
 //!   control plane ◀── exchange ──▶ snapshotter ─── scheduler: equal time for tenants ───▶ round, origin
 //!                                                                                              │      │
-//!                     history: log, else archive ──▶ replay ──▶ image ──▶ RDB file, manifest ◀─┴──────┘
+//!                     history: log, else archive ──▶ replay ─▶ parser ──▶ RDB file, manifest ◀─┴──────┘
 //!   data node: Store::serve_newest ── socket ──▶ process of the tenant: load_newest
 //! ```
 
@@ -30,7 +31,6 @@ mod orders;
 mod origin;
 mod outage;
 mod parser;
-mod pipe;
 mod position;
 mod replay;
 mod retention;
@@ -46,7 +46,7 @@ pub use backups::{BackupError, BackupName, Backups, RecoveryKey};
 pub use compression::decompressed;
 pub use manifest::{Manifest, ManifestError};
 pub use objects::ObjectError;
-pub use parser::{Loaded, ParserError, load_newest};
+pub use parser::{Loaded, ParserError, StartParser, load_newest, serve_job};
 pub use snapshotter::{Snapshotter, SnapshotterOptions};
 pub use store::{Bucket, Copied, Copier, CopyError, Damage, LoadError, OnProgress, OpenError, Store};
 

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_engine::{SLOTS, Slots};
+use tenure_engine::SLOTS;
 use tenure_types::{Epoch, Lsn, StreamId, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 
@@ -111,15 +111,18 @@ impl Order {
 /// Initial data of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// Other streams at some moment, each with the slots to take from it.
-    Moments(Vec<(Moment, Slots)>),
+    /// Other streams at some moment.
+    Moments(Vec<Source>),
     /// The same for the parents in a resharding, up to their seals.
-    Parents(Vec<(Moment, Slots)>),
+    Parents(Vec<Source>),
     /// RDB file that a user has put into the object store.
     RdbFile(String),
     /// Kind of initial data that only later versions support.
     Unknown,
 }
+
+/// Stream at some moment, with the slots to take from it.
+pub(crate) type Source = (Moment, Vec<RangeInclusive<u16>>);
 
 /// State of a stream at some moment: all records that were written up to then, and all records up to a position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -181,8 +184,8 @@ impl From<wire::Origin> for Origin {
             Some(wire::origin::Origin::Moments(wire::Moments { moments, are_parents })) => {
                 let source = |moment: wire::Moment| {
                     let slots = match moment.slots.is_empty() {
-                        true => Slots::all(),
-                        false => Slots::of(moment.slots.into_iter().filter_map(range)),
+                        true => vec![0..=SLOTS - 1],
+                        false => moment.slots.into_iter().filter_map(range).collect(),
                     };
                     let moment = Moment {
                         stream: StreamId::from_bits(moment.stream),

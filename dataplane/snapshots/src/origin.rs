@@ -4,23 +4,19 @@
 
 use std::time::Duration;
 
-use tenure_engine::rdb::{self, Limits, RdbError};
-use tenure_engine::{Image, ImageOptions, Mode, Slots};
-use tenure_log::{Description, EngineVersion};
+use tenure_log::Description;
 use tenure_types::{Lsn, StreamId, TenantId, WallTime};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::sleep;
 use tracing::info;
 
 use crate::archive::covered_to;
-use crate::compression::decompressed;
 use crate::history::{Batch, History, HistoryError};
 use crate::names::{SnapshotName, import};
 use crate::objects::ObjectError;
-use crate::orders::{Moment, Order, Origin};
-use crate::pipe::{self, PieceReader};
+use crate::orders::{Moment, Order, Origin, Source};
+use crate::parser::{Answer, Import, Parser, ParserError, Reason, Request};
 use crate::position::LogPosition;
 use crate::replay::{Data, End, ReplayError, Replaying};
 use crate::round::{RoundError, Rounds};
@@ -117,7 +113,7 @@ pub(crate) enum OriginError {
         /// Name of the file.
         file: String,
         /// Error of the RDB parser.
-        source: RdbError,
+        source: Reason,
     },
     /// The path is a symbolic link, a named pipe or a folder, or leads through a symbolic link.
     #[error("{file} is not a regular file, or its path has a symbolic link: copy the file itself there")]
@@ -172,9 +168,9 @@ pub(crate) enum OriginError {
     /// The snapshot cannot be written.
     #[error(transparent)]
     Put(#[from] PutError),
-    /// A worker thread panicked, or the process is stopping.
-    #[error("a worker thread ended unexpectedly")]
-    Ended(#[from] JoinError),
+    /// The parser failed.
+    #[error(transparent)]
+    Parser(#[from] ParserError),
 }
 
 impl From<ReplayError> for OriginError {
@@ -201,7 +197,7 @@ impl StreamContents {
 
 impl Rounds {
     /// Creates the snapshot with the initial data, unless the stream has a snapshot already.
-    pub(crate) async fn begin(&self, order: &Order, origin: &Origin) -> Result<(), OriginError> {
+    pub(crate) async fn begin(&self, parser: &mut Parser, order: &Order, origin: &Origin) -> Result<(), OriginError> {
         let stream = order.stream;
         let contents = self.store.contents(stream).await?;
         contents.check_own(order)?;
@@ -215,14 +211,14 @@ impl Rounds {
 
         let mut begun_at = self.clock.wall();
         let data = match origin {
-            Origin::Moments(sources) => self.joined(sources, order, false).await?,
+            Origin::Moments(sources) => self.joined(parser, sources, order, false).await?,
             Origin::Parents(sources) => {
-                let data = self.joined(sources, order, true).await?;
+                let data = self.joined(parser, sources, order, true).await?;
                 // The child has served since the last seal, so later moments are in its own stream.
                 begun_at = data.written_at;
                 data
             }
-            Origin::RdbFile(file) => self.import(file, order, begun_at).await?,
+            Origin::RdbFile(file) => self.import(parser, file, order, begun_at).await?,
             Origin::Unknown => return Err(OriginError::Unknown),
         };
         let draft = Draft {
@@ -237,7 +233,7 @@ impl Rounds {
             begins_with_data: true,
         };
         let (name, unique) = (SnapshotName::ORIGIN, self.unique());
-        match self.store.put(draft, data, name, unique, self.image_options()).await {
+        match self.store.put(draft, data, name, unique, parser).await {
             Ok(manifest) => {
                 info!(%stream, keys = manifest.keys, bytes = manifest.bytes, "created the initial snapshot")
             }
@@ -250,35 +246,36 @@ impl Rounds {
 
     /// Returns the data that a shard gets from other streams. Replays all slots of each, and then drops the others: unlike a data node, it
     /// must also cope with records that combine keys of several slots.
-    async fn joined(&self, sources: &[(Moment, Slots)], order: &Order, are_parents: bool) -> Result<Data, OriginError> {
-        let mut joined = self.empty_data();
+    async fn joined(
+        &self,
+        parser: &mut Parser,
+        sources: &[Source],
+        order: &Order,
+        are_parents: bool,
+    ) -> Result<Data, OriginError> {
+        let mut joined = Data::EMPTY;
         for (moment, slots) in sources {
-            let data = self.moment(*moment).await?;
-            let (is_sealed, stream) = (data.image.metadata().seal.is_some(), moment.stream);
+            let (data, is_sealed) = self.moment(parser, *moment).await?;
             joined.engine_version = joined.engine_version.max(data.engine_version);
             joined.written_at = joined.written_at.max(data.written_at);
             if !are_parents {
                 // The copy continues from the requested moment. With the current time of this machine, keys could expire too early.
                 joined.written_at = joined.written_at.max(moment.at);
             }
-            let (slots, bytes_max) = (slots.and(&Slots::of(order.slots.clone())), order.data_bytes_max());
-            let joining = spawn_blocking(move || {
-                let parent = joined.image.inherit(data.image, slots);
-                joined.image.join(parent);
-                // A child is in service already, whatever its size.
-                match joined.image.memory_bytes() as u64 {
-                    _ if are_parents && !is_sealed => Err(OriginError::NotSealed { stream }),
-                    bytes if !are_parents && bytes > bytes_max => Err(OriginError::Larger { bytes }),
-                    _ => Ok(joined),
-                }
-            });
-            joined = joining.await??;
+            if are_parents && !is_sealed {
+                return Err(OriginError::NotSealed { stream: moment.stream });
+            }
+            let bytes = parser.join([slots.clone(), order.slots.clone()]).await?.memory_bytes;
+            // A child is in service already, whatever its size.
+            if !are_parents && bytes > order.data_bytes_max() {
+                return Err(OriginError::Larger { bytes });
+            }
         }
         Ok(joined)
     }
 
-    /// Returns the data of a stream at some moment.
-    async fn moment(&self, moment: Moment) -> Result<Data, OriginError> {
+    /// Gives the parser the data of a stream at some moment. Returns its description, and whether it is sealed.
+    async fn moment(&self, parser: &mut Parser, moment: Moment) -> Result<(Data, bool), OriginError> {
         let Moment { stream, at, upto, .. } = moment;
         // The tail is read after the moment was chosen, so all records that were acknowledged before lie before the tail.
         let description = self.describe(stream).await?;
@@ -296,7 +293,7 @@ impl Rounds {
             return Err(too_early());
         }
         let began = self.clock.boot();
-        let before = self.before(&contents, moment, description).await?;
+        let before = self.before(parser, &contents, moment, description).await?;
         // Earlier replays were cut when their snapshots were made, and a deleted stream gets no further ones.
         let is_after = |newest: &Snapshot| moment.includes(newest.manifest.lsn, newest.manifest.written_at);
         let can_wait = description.is_some() && contents.snapshots.last().is_none_or(is_after);
@@ -310,9 +307,9 @@ impl Rounds {
         // All records of a deleted stream are in the archive.
         let trim = trim.or(end.filter(|_| description.is_none()));
         let mut history = History::from(position, stream, &self.store, log, &contents.parts, trim);
-        let mut replaying = Replaying::begin(data, self.memory_bytes_max, can_wait.then_some(deadline));
-        let mut is_past = false;
-        while !is_past {
+        let mut replaying = Replaying::begin(parser, data, self.memory_bytes_max, can_wait.then_some(deadline));
+        let (mut is_past, mut is_cut) = (false, false);
+        while !is_past && !is_cut {
             let batch = match history.next(end).await {
                 Ok(Some(batch)) => batch,
                 Ok(None) => break,
@@ -325,15 +322,13 @@ impl Rounds {
             let until = positions.position(|(lsn, record)| !moment.includes(Some(lsn), record.written_at));
             is_past = until.is_some();
             records.truncate(until.unwrap_or(records.len()));
-            if !replaying.add(records).await {
-                break;
-            }
+            is_cut = !replaying.add(records).await?;
         }
         // If the moment lies within a turn, the data is that before the turn.
-        let (data, End::Complete | End::WithinTurn) = replaying.finish().await? else {
+        let (data, End::Complete(summary)) = replaying.finish(is_cut).await? else {
             return Err(OriginError::Behind { stream });
         };
-        if description.is_none() && !is_past && data.image.metadata().seal.is_none() {
+        if description.is_none() && !is_past && !summary.is_sealed {
             let known = contents.snapshots.last().map(|newest| newest.manifest.begun_at);
             let to = known.map_or(data.written_at, |known| known.max(data.written_at));
             let is_short = if upto.is_some() { end < upto } else { at > to };
@@ -341,13 +336,14 @@ impl Rounds {
                 return Err(OriginError::TooLate { moment, to });
             }
         }
-        Ok(data)
+        Ok((data, summary.is_sealed))
     }
 
     /// Returns the newest intact snapshot that contains neither later records nor records that the log has lost. Without one, a stream that
     /// began empty is replayed from its first record.
     async fn before(
         &self,
+        parser: &mut Parser,
         contents: &StreamContents,
         moment: Moment,
         description: Option<Description>,
@@ -363,116 +359,67 @@ impl Rounds {
             {
                 continue;
             }
-            if let Some(data) = self.load(snapshot).await? {
+            if let Some(data) = self.load(parser, snapshot).await? {
                 return Ok(Some((data, position)));
             }
         }
         let began_with_data = moment.begins_with_data || contents.began_with_data();
-        Ok((!began_with_data).then(|| (self.empty_data(), LogPosition::start_of(moment.stream))))
+        Ok((!began_with_data).then(|| (Data::EMPTY, LogPosition::start_of(moment.stream))))
     }
 
-    /// Reads those keys of an RDB file that are in the slots of the shard and have not expired, and its libraries of functions, which every
-    /// shard needs.
-    async fn import(&self, file: &str, order: &Order, now: WallTime) -> Result<Data, OriginError> {
+    /// Gives the parser those keys of an RDB file that belong to the shard.
+    async fn import(&self, parser: &mut Parser, file: &str, order: &Order, now: WallTime) -> Result<Data, OriginError> {
         let path = import(file).ok_or_else(|| OriginError::NoImport { file: file.to_owned() })?;
         if !self.store.objects.is_regular_file(&path).await? {
             return Err(OriginError::NoFile { file: file.to_owned() });
         }
         let found = self.store.objects.head(&path).await?;
-        let importing = Importing {
-            file: file.to_owned(),
-            file_bytes: found.size,
-            order: order.clone(),
+        // The scheduler has reserved this much.
+        let memory_bytes_max = order
+            .data_bytes_max()
+            .saturating_add(PARSER_BYTES)
+            .min(self.memory_bytes_max);
+        let unpacked_bytes = found.size.saturating_mul(COMPRESSION_RATIO_MAX);
+        let import = Import {
+            slots: order.slots.clone(),
             now,
-            options: self.image_options(),
-            memory_bytes_max: self.memory_bytes_max,
+            unpacked_bytes_max: unpacked_bytes.saturating_add(self.memory_bytes_max),
+            memory_bytes_max,
+            shard_bytes_max: order.memory_bytes_max,
         };
-        let (to, from) = pipe::to_thread();
-        let reading = spawn_blocking(move || importing.read(from));
-        let (given, read) = tokio::join!(self.store.objects.read(&path, 0..found.size, to), reading);
-        given?;
-        let read = read?;
-        if let Err(OriginError::Rdb { .. }) = &read {
-            sleep(GROWTH_CHECK_PAUSE).await;
-            if self.store.objects.head(&path).await? != found {
-                return Err(OriginError::Growing { file: file.to_owned() });
+        let peer = parser.peer()?;
+        peer.send(&Request::Import(import), &[]).await?;
+        let check = |read: Result<_, _>| read.map(drop).map_err(OriginError::Store);
+        let (file, shard) = (file.to_owned(), order.shard.clone());
+        Err(match self.store.give_file(peer, &path, found.size, check).await? {
+            Answer::Done => {
+                return Ok(Data {
+                    written_at: now,
+                    ..Data::EMPTY
+                });
             }
-        }
-        Ok(Data {
-            image: read?,
-            written_at: now,
-            engine_version: EngineVersion::new(0),
-        })
-    }
-}
-
-/// Import of an RDB file into a shard.
-struct Importing {
-    file: String,
-    file_bytes: u64,
-    order: Order,
-    now: WallTime,
-    options: ImageOptions,
-    /// Memory limit of the snapshotter.
-    memory_bytes_max: u64,
-}
-
-impl Importing {
-    fn read(self, from: PieceReader) -> Result<Image, OriginError> {
-        let (order, now) = (&self.order, self.now);
-        let mut image = Image::new(self.options);
-        image.begin_turn(now, Mode::Replica);
-        let slots = Slots::of(order.slots.clone());
-        let wanted =
-            |key: &[u8], expires_at: Option<WallTime>| slots.has_key(key) && expires_at.is_none_or(|at| at > now);
-        let unpacked_bytes = self.file_bytes.saturating_mul(COMPRESSION_RATIO_MAX);
-        let limits = Limits {
-            memory_bytes_max: usize::try_from(self.reserved_bytes()).unwrap_or(usize::MAX),
-            bytes_max: unpacked_bytes.saturating_add(self.memory_bytes_max),
-        };
-        decompressed(from)
-            .map_err(|source| RdbError::Io { at: 0, source })
-            .and_then(|from| rdb::read_within(limits, from, &mut image, wanted))
-            .map_err(|error| self.refused(error))?;
-        // The export of a full shard must fit into one of the same size.
-        if order
-            .memory_bytes_max
-            .is_some_and(|max| image.memory_bytes() as u64 > Image::full_bytes(max))
-        {
-            return Err(self.shard_full());
-        }
-        // An import has data only. Older engines must be able to read its snapshot.
-        image.forget_settings();
-        Ok(image)
-    }
-
-    /// Returns the memory that the import may use: what the scheduler has reserved for it.
-    fn reserved_bytes(&self) -> u64 {
-        let of_shard = self.order.data_bytes_max().saturating_add(PARSER_BYTES);
-        of_shard.min(self.memory_bytes_max)
-    }
-
-    fn shard_full(&self) -> OriginError {
-        OriginError::ShardFull {
-            file: self.file.clone(),
-            shard: self.order.shard.clone(),
-            memory_bytes_max: self.order.memory_bytes_max.unwrap_or(u64::MAX),
-        }
-    }
-
-    fn refused(&self, source: RdbError) -> OriginError {
-        let file = self.file.clone();
-        if matches!(source, RdbError::TooLarge { .. }) {
-            if self.reserved_bytes() < self.memory_bytes_max {
-                return self.shard_full();
-            }
-            return OriginError::SnapshotterFull {
+            Answer::TooLarge if memory_bytes_max == self.memory_bytes_max => OriginError::SnapshotterFull {
                 file,
-                shard: self.order.shard.clone(),
-                memory_bytes_max: self.memory_bytes_max,
-            };
-        }
-        OriginError::Rdb { file, source }
+                shard,
+                memory_bytes_max,
+            },
+            Answer::TooLarge | Answer::ShardFull => {
+                let memory_bytes_max = order.memory_bytes_max.unwrap_or(u64::MAX);
+                OriginError::ShardFull {
+                    file,
+                    shard,
+                    memory_bytes_max,
+                }
+            }
+            Answer::Unreadable(source) => {
+                sleep(GROWTH_CHECK_PAUSE).await;
+                match self.store.objects.head(&path).await? == found {
+                    true => OriginError::Rdb { file, source },
+                    false => OriginError::Growing { file },
+                }
+            }
+            Answer::More | Answer::Summary(_) | Answer::Piece | Answer::Written(_) => ParserError::Invalid.into(),
+        })
     }
 }
 

@@ -1,30 +1,40 @@
-//! Replay of records on a worker thread, concurrently with reading them.
-//! Guarantees that only a few batches are queued, and that a shard that exceeds the memory limit ends the replay and not the process. The
-//! data always corresponds to the end of a turn: a turn with several records is applied when its last record arrives.
+//! Replay of records by the parser of a job, concurrently with reading them.
+//! Guarantees that only one batch is in flight, and that a shard that exceeds the memory limit ends the replay. The data always corresponds
+//! to the end of a turn: a turn with several records is applied when its last record arrives. Positions and times are taken from the
+//! records, never from the parser.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::BytesMut;
 use tenure_engine::slices::PAYLOAD_VERSION;
-use tenure_engine::{EffectError, Image};
 use tenure_log::{Chain, EngineVersion, Record};
 use tenure_types::{BootTime, Clock, WallTime};
-use tokio::sync::mpsc;
-use tokio::task::{JoinError, JoinHandle, spawn_blocking};
+
+use crate::archive::{put_record, stored_bytes};
+use crate::parser::{Answer, Parser, ParserError, Reason, Request, Summary};
 
 /// Newest supported engine version, which is that of the data nodes.
 pub(crate) const ENGINE_VERSION: EngineVersion = EngineVersion::new(PAYLOAD_VERSION);
 
-/// Maximum number of queued batches.
-const QUEUED_MAX: usize = 4;
+/// Time after which a parser answers although records of its batch are left, so that slow records don't look like a hang.
+const ANSWER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Data of a shard at some position of its stream.
-#[derive(Debug)]
+/// Description of the data in a parser, at some position of its stream.
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Data {
-    pub(crate) image: Image,
     /// Time when the newest applied record was written.
     pub(crate) written_at: WallTime,
     /// Newest engine version that wrote any applied record.
     pub(crate) engine_version: EngineVersion,
+}
+
+impl Data {
+    /// Data of a stream that began empty, before its first record. A new parser has it.
+    pub(crate) const EMPTY: Self = Self {
+        written_at: WallTime::from_unix_millis(0),
+        engine_version: EngineVersion::new(0),
+    };
 }
 
 /// Error when replaying records.
@@ -40,7 +50,7 @@ pub(crate) enum ReplayError {
     },
     /// A record contains invalid effects.
     #[error("a record cannot be replayed")]
-    Unreadable(#[from] EffectError),
+    Unreadable(#[from] Reason),
     /// The shard exceeds the memory limit of the snapshotter.
     #[error(
         "the shard needs more than the {memory_bytes_max} bytes that the snapshotter may use: raise its memory_bytes"
@@ -49,15 +59,24 @@ pub(crate) enum ReplayError {
         /// Memory limit of the snapshotter.
         memory_bytes_max: u64,
     },
-    /// The worker thread panicked, or the process is stopping.
-    #[error("the replay thread ended unexpectedly")]
-    Ended(#[from] JoinError),
+    /// The parser failed.
+    #[error(transparent)]
+    Parser(#[from] ParserError),
 }
 
 /// Replay in progress.
-pub(crate) struct Replaying {
-    to: mpsc::Sender<Vec<Record>>,
-    done: JoinHandle<Result<(Data, Option<Cut>), ReplayError>>,
+pub(crate) struct Replaying<'a> {
+    parser: &'a mut Parser,
+    data: Data,
+    memory_bytes_max: u64,
+    deadline: Option<Deadline>,
+    /// Records that the parser has not applied yet.
+    in_flight: Vec<Record>,
+    /// Number of applied records, and the bytes charged for them.
+    records: u64,
+    charged_bytes: u64,
+    /// The applied records, if the last of them ends a turn.
+    cut: Option<Cut>,
 }
 
 /// Time after which a replay begins no further turn. The first turn is replayed in any case.
@@ -69,9 +88,7 @@ pub(crate) struct Deadline {
 /// End of a replay.
 pub(crate) enum End {
     /// All records were applied.
-    Complete,
-    /// The records ended within a turn, of which nothing is in the data.
-    WithinTurn,
+    Complete(Summary),
     /// The deadline has passed, and records are left.
     Cut(Cut),
 }
@@ -85,75 +102,92 @@ pub(crate) struct Cut {
     pub(crate) chain: Chain,
 }
 
-impl Replaying {
-    pub(crate) fn begin(mut data: Data, memory_bytes_max: u64, deadline: Option<Deadline>) -> Self {
-        let (to, mut batches) = mpsc::channel::<Vec<Record>>(QUEUED_MAX);
-        let is_late = move || deadline.as_ref().is_some_and(|late| late.clock.boot() >= late.at);
-        let done = spawn_blocking(move || {
-            let (mut records, mut charged_bytes, mut cut) = (0, 0, None);
-            data.check_size(memory_bytes_max)?;
-            while let Some(batch) = batches.blocking_recv() {
-                for record in &batch {
-                    if cut.is_some() && is_late() {
-                        return Ok((data, cut));
-                    }
-                    let ends_turn = data.replay(record)?;
-                    // One short record can copy a large value.
-                    data.check_size(memory_bytes_max)?;
-                    (records, charged_bytes) = (records + 1, charged_bytes + record.charged_bytes());
-                    cut = ends_turn.then_some(Cut {
-                        records,
-                        charged_bytes,
-                        chain: record.chain,
-                    });
-                }
-            }
-            Ok((data, None))
-        });
-        Self { to, done }
-    }
-
-    /// Adds the next records, in order. Returns false if the replay has ended early. [`finish`](Self::finish) has the reason.
-    pub(crate) async fn add(&mut self, records: Vec<Record>) -> bool {
-        self.to.send(records).await.is_ok()
-    }
-
-    /// Returns the data with all turns that were replayed completely.
-    pub(crate) async fn finish(self) -> Result<(Data, End), ReplayError> {
-        drop(self.to);
-        let (mut data, cut) = self.done.await??;
-        let end = match cut {
-            Some(cut) => End::Cut(cut),
-            None if data.image.drop_open_turn() => End::WithinTurn,
-            None => End::Complete,
-        };
-        Ok((data, end))
-    }
-}
-
-impl Data {
-    /// Replays a record, and returns whether it ends a turn.
-    fn replay(&mut self, record: &Record) -> Result<bool, ReplayError> {
-        let found = record.engine_version;
-        if found > ENGINE_VERSION {
-            return Err(ReplayError::Newer { found });
+impl<'a> Replaying<'a> {
+    /// Begins a replay on the current data of the parser.
+    pub(crate) fn begin(parser: &'a mut Parser, data: Data, memory_bytes_max: u64, deadline: Option<Deadline>) -> Self {
+        Self {
+            parser,
+            data,
+            memory_bytes_max,
+            deadline,
+            in_flight: Vec::new(),
+            records: 0,
+            charged_bytes: 0,
+            cut: None,
         }
-        let is_complete = self
-            .image
-            .replay_record(record.epoch, record.written_at, &record.payload)?;
-        if !is_complete {
+    }
+
+    /// Adds the next records, in order. Returns false if the replay is cut. Then no more may be added.
+    pub(crate) async fn add(&mut self, records: Vec<Record>) -> Result<bool, ReplayError> {
+        if !self.catch_up().await? {
             return Ok(false);
         }
-        self.written_at = self.written_at.max(record.written_at);
-        self.engine_version = self.engine_version.max(found);
+        self.in_flight = records;
+        self.send().await
+    }
+
+    /// Returns the data with all turns that were replayed completely. `is_cut` is whether [`add`](Self::add) has returned false.
+    pub(crate) async fn finish(mut self, is_cut: bool) -> Result<(Data, End), ReplayError> {
+        let is_cut = is_cut || !self.catch_up().await?;
+        let end = match self.cut.filter(|_| is_cut) {
+            Some(cut) => End::Cut(cut),
+            None => End::Complete(self.parser.end_replay().await?),
+        };
+        Ok((self.data, end))
+    }
+
+    /// Sends the records that are left, if there are any. Returns false if the replay is cut instead.
+    async fn send(&mut self) -> Result<bool, ReplayError> {
+        let left = self
+            .deadline
+            .as_ref()
+            .map(|late| late.at.elapsed_since(late.clock.boot()));
+        let time = left.unwrap_or(ANSWER_INTERVAL).min(ANSWER_INTERVAL);
+        if self.in_flight.is_empty() || (self.cut.is_some() && time.is_zero()) {
+            return Ok(self.in_flight.is_empty());
+        }
+        let mut body = BytesMut::with_capacity(self.in_flight.iter().map(stored_bytes).sum());
+        for record in &self.in_flight {
+            let found = record.engine_version;
+            if found > ENGINE_VERSION {
+                return Err(ReplayError::Newer { found });
+            }
+            put_record(&mut body, record);
+        }
+        let memory_bytes_max = self.memory_bytes_max;
+        let request = Request::Replay { time, memory_bytes_max };
+        self.parser.peer()?.send(&request, &body).await?;
         Ok(true)
     }
 
-    fn check_size(&self, memory_bytes_max: u64) -> Result<(), ReplayError> {
-        let memory_bytes = self.image.memory_bytes() + self.image.open_turn_bytes();
-        if memory_bytes as u64 > memory_bytes_max {
-            return Err(ReplayError::TooLarge { memory_bytes_max });
+    /// Waits until the records in flight are applied. Returns false if the replay is cut before.
+    async fn catch_up(&mut self) -> Result<bool, ReplayError> {
+        while !self.in_flight.is_empty() {
+            let memory_bytes_max = self.memory_bytes_max;
+            let applied = match self.parser.peer()?.receive(self.in_flight.len()).await? {
+                (Answer::Done, applied) if !applied.is_empty() => applied,
+                (Answer::TooLarge, _) => return Err(ReplayError::TooLarge { memory_bytes_max }),
+                (Answer::Unreadable(reason), _) => return Err(reason.into()),
+                _ => return Err(ParserError::Invalid.into()),
+            };
+            for (record, ends_turn) in self.in_flight.drain(..applied.len()).zip(applied) {
+                self.records += 1;
+                self.charged_bytes += record.charged_bytes();
+                let ends_turn = ends_turn != 0;
+                self.cut = ends_turn.then_some(Cut {
+                    records: self.records,
+                    charged_bytes: self.charged_bytes,
+                    chain: record.chain,
+                });
+                if ends_turn {
+                    self.data.written_at = self.data.written_at.max(record.written_at);
+                    self.data.engine_version = self.data.engine_version.max(record.engine_version);
+                }
+            }
+            if !self.send().await? {
+                return Ok(false);
+            }
         }
-        Ok(())
+        Ok(true)
     }
 }

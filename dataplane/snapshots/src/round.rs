@@ -21,11 +21,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures::StreamExt;
-use tenure_engine::rdb::Subset;
 use tenure_engine::slices::begins_turn;
-use tenure_engine::{Image, ImageOptions};
-use tenure_log::{CallError, Description, EngineVersion, Log, StreamPoint, Trim, TrimRefused, Unknown};
-use tenure_types::{BootTime, Clock, EvictionPolicy, Lsn, StreamId, WallTime};
+use tenure_log::{CallError, Description, Log, StreamPoint, Trim, TrimRefused, Unknown};
+use tenure_types::{BootTime, Clock, Lsn, StreamId, WallTime};
 use tokio::task::JoinError;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
@@ -37,6 +35,7 @@ use crate::history::{Batch, History, HistoryError};
 use crate::names::{SnapshotName, snapshots_folder};
 use crate::objects::ObjectError;
 use crate::orders::Order;
+use crate::parser::{Parser, ParserError};
 use crate::position::LogPosition;
 use crate::replay::{Cut, Data, Deadline, ENGINE_VERSION, End, ReplayError, Replaying};
 use crate::retention::{self, SnapshotPoint};
@@ -119,6 +118,9 @@ pub(crate) enum RoundError {
     /// The snapshot was created, but the log refused to drop the records that it covers.
     #[error("the log refuses to trim records that snapshots cover")]
     Trim(#[from] CallError<TrimRefused>),
+    /// The parser failed.
+    #[error(transparent)]
+    Parser(#[from] ParserError),
     /// A worker thread panicked, or the process is stopping.
     #[error("a worker thread ended unexpectedly")]
     Ended(#[from] JoinError),
@@ -191,7 +193,8 @@ struct Turn {
 }
 
 /// Data that a round starts with.
-struct Base {
+struct Base<'a> {
+    parser: &'a mut Parser,
     data: Data,
     position: LogPosition,
     /// Snapshot of the data; `None` if the stream began empty and is replayed from its first record.
@@ -204,6 +207,7 @@ impl Rounds {
     /// Creates the next snapshot of a stream. `short_of_room` is the state of the log when the snapshot became due.
     pub(crate) async fn snapshot(
         &self,
+        parser: &mut Parser,
         order: &Order,
         progress: &mut Progress,
         short_of_room: bool,
@@ -216,7 +220,7 @@ impl Rounds {
         // The order was sent after the request for a snapshot, so this one starts later, even if the two clocks differ.
         let begun_at = self.clock.wall().max(order.begun_from);
         let description = self.describe(stream).await?.ok_or(RoundError::NoStream { stream })?;
-        let base = self.base(order, &contents, &description, short_of_room).await?;
+        let base = self.base(parser, order, &contents, &description, short_of_room).await?;
         let begun_with = base.snapshot.clone();
 
         let mut archiving = None;
@@ -239,10 +243,9 @@ impl Rounds {
         let reached = progress.goal.take_if(|goal| goal.tail <= end.tail);
         progress.goal = replayed.is_cut.then(|| progress.goal.unwrap_or(goal));
         if has_only_partial_write(order, begun_with.as_ref(), end, &description) {
-            tokio::task::spawn_blocking(move || drop(replayed.data)).await?;
             let trimmed = match begun_with {
                 Some(newest) => {
-                    self.retry_missed_trim(&newest, &contents, description.trim, archived)
+                    self.retry_missed_trim(parser, &newest, &contents, description.trim, archived)
                         .await?
                 }
                 None => None,
@@ -255,23 +258,32 @@ impl Rounds {
         }
         let (data, unique) = (replayed.data, self.unique());
         let name = SnapshotName { lsn: end.tail, unique };
-        let manifest = self.store.put(draft, data, name, unique, self.image_options()).await?;
+        let manifest = self.store.put(draft, data, name, unique, parser).await?;
         let made = Snapshot { name, manifest };
         self.record_created(&made, began);
         let trimmed = self
-            .trim_and_remove(order, begun_with.as_ref(), &made, &contents, description.trim, archived)
+            .trim_and_remove(
+                parser,
+                order,
+                begun_with.as_ref(),
+                &made,
+                &contents,
+                description.trim,
+                archived,
+            )
             .await?;
         Ok(Outcome::Made { trimmed })
     }
 
     /// Loads the data to start with: the newest intact snapshot, or no data if the stream began empty.
-    async fn base(
+    async fn base<'a>(
         &self,
+        parser: &'a mut Parser,
         order: &Order,
         contents: &StreamContents,
         description: &Description,
         short_of_room: bool,
-    ) -> Result<Base, RoundError> {
+    ) -> Result<Base<'a>, RoundError> {
         let stream = description.stream;
         // Snapshots by which the log can still be trimmed are preferred. After a round that was interrupted, the newest snapshot may cover
         // the whole log, and an earlier one may allow a trim: starting with the earlier one, this round ends with that trim. If the log is
@@ -296,8 +308,9 @@ impl Rounds {
                 });
             }
             let began = self.clock.boot();
-            if let Some(data) = self.load(snapshot).await? {
+            if let Some(data) = self.load(parser, snapshot).await? {
                 return Ok(Base {
+                    parser,
                     data,
                     position,
                     snapshot: Some(snapshot.clone()),
@@ -307,15 +320,16 @@ impl Rounds {
         }
         check_log_is_complete(order, contents, description)?;
         Ok(Base {
-            data: self.empty_data(),
+            parser,
+            data: Data::EMPTY,
             position: LogPosition::start_of(stream),
             snapshot: None,
             load_time: Duration::ZERO,
         })
     }
 
-    /// Loads the data of a snapshot. Returns `None` if it is damaged.
-    pub(crate) async fn load(&self, snapshot: &Snapshot) -> Result<Option<Data>, RoundError> {
+    /// Replaces the current data of the parser by that of a snapshot. Returns `None` if it is damaged: then empty data stays empty.
+    pub(crate) async fn load(&self, parser: &mut Parser, snapshot: &Snapshot) -> Result<Option<Data>, RoundError> {
         let manifest = &snapshot.manifest;
         let memory_bytes_max = self.memory_bytes_max;
         let found = manifest.engine_version;
@@ -325,13 +339,8 @@ impl Rounds {
         if manifest.memory_bytes > memory_bytes_max {
             return Err(ReplayError::TooLarge { memory_bytes_max }.into());
         }
-        match self
-            .store
-            .load(manifest, Subset::all(), self.image_options(), Arc::new(|_, _| ()))
-            .await
-        {
-            Ok(image) => Ok(Some(Data {
-                image,
+        match self.store.give(parser.peer()?, manifest).await {
+            Ok(()) => Ok(Some(Data {
                 written_at: manifest.written_at,
                 engine_version: manifest.engine_version,
             })),
@@ -348,7 +357,7 @@ impl Rounds {
     async fn replay(
         &self,
         order: &Order,
-        base: Base,
+        base: Base<'_>,
         archiving: &mut Option<Archiving<'_>>,
         contents: &StreamContents,
         description: &Description,
@@ -359,7 +368,7 @@ impl Rounds {
             tail: description.tail,
             chain: description.chain,
         };
-        let (mut newest, mut omits_last_turn) = (None, false);
+        let (mut newest, mut omits_last_turn, mut is_cut) = (None, false, false);
         let archived = archiving.as_ref().map(Archiving::position);
         let from = archived
             .filter(|position| position.tail < base.position.tail)
@@ -367,9 +376,9 @@ impl Rounds {
         let log = self.log.as_ref();
         let mut history = History::from(from, stream, &self.store, log, &contents.parts, description.trim);
         let deadline = self.deadline(base.load_time, 1);
-        let mut replaying = Replaying::begin(base.data, self.memory_bytes_max, Some(deadline));
+        let mut replaying = Replaying::begin(base.parser, base.data, self.memory_bytes_max, Some(deadline));
         let manifest = base.snapshot.as_ref().map(|snapshot| &snapshot.manifest);
-        while let Some(mut batch) = history.next(end.tail).await? {
+        while !is_cut && let Some(mut batch) = history.next(end.tail).await? {
             if let Some(archiving) = archiving {
                 archiving.add(&batch).await?;
             }
@@ -394,13 +403,11 @@ impl Rounds {
                     batch.records.pop();
                 }
             }
-            if !replaying.add(batch.records_after(base.position.tail)).await {
-                break;
-            }
+            is_cut = !replaying.add(batch.records_after(base.position.tail)).await?;
         }
-        let (data, is_within_turn) = match replaying.finish().await? {
+        let (data, is_within_turn) = match replaying.finish(is_cut).await? {
             (data, End::Cut(cut)) => return Ok(Replayed::cut(data, manifest, cut)),
-            (data, end) => (data, matches!(end, End::WithinTurn)),
+            (data, End::Complete(summary)) => (data, summary.is_within_turn),
         };
         if history.position() != end {
             return Err(RoundError::OtherHistory { stream, at: end.tail });
@@ -439,8 +446,13 @@ impl Rounds {
     /// Lets the log and the store drop what is not needed after the new snapshot. `base` is the snapshot that the round started with, and
     /// `trim` the position up to which the log had dropped records before. Returns the position up to which it has dropped records now, or
     /// `None` if it dropped none.
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "the last step of a round needs all that it has found"
+    )]
     async fn trim_and_remove(
         &self,
+        parser: &mut Parser,
         order: &Order,
         base: Option<&Snapshot>,
         made: &Snapshot,
@@ -461,7 +473,7 @@ impl Rounds {
             // The new snapshot has the same position as the one before. The log can drop records only if an earlier snapshot is intact;
             // otherwise, everything before this position stays.
             Some(base) => {
-                let trimmed = self.retry_missed_trim(made, contents, trim, archived).await?;
+                let trimmed = self.retry_missed_trim(parser, made, contents, trim, archived).await?;
                 let removals = Removals::beside([base, made], contents, trimmed.or(trim));
                 self.remove(stream, removals).await?;
                 Ok(trimmed)
@@ -495,6 +507,7 @@ impl Rounds {
     /// write in progress may be waiting for this space. Returns the new trim position. `newest` must have been loaded in this round.
     async fn retry_missed_trim(
         &self,
+        parser: &mut Parser,
         newest: &Snapshot,
         contents: &StreamContents,
         trim: Option<Lsn>,
@@ -503,10 +516,9 @@ impl Rounds {
         let (stream, end) = (newest.manifest.stream, LogPosition::of(&newest.manifest));
         let was_missed = |older: &&Snapshot| older.manifest.lsn > trim && older.manifest.lsn < end.tail;
         for older in contents.snapshots.iter().rev().filter(was_missed) {
-            let Some(data) = self.load(older).await? else {
+            if self.load(parser, older).await?.is_none() {
                 continue;
-            };
-            tokio::task::spawn_blocking(move || drop(data)).await?;
+            }
             self.check_store().await?;
             self.check_stored(stream, &[older, newest]).await?;
             self.trim(stream, LogPosition::of(&older.manifest), end, archived)
@@ -572,7 +584,7 @@ impl Rounds {
 
     /// Removes files that have left the restore window. The two newest snapshots are loaded first. If one of them is damaged, nothing is
     /// removed, and false is returned: another snapshot is needed.
-    pub(crate) async fn clean_up(&self, order: &Order) -> Result<bool, RoundError> {
+    pub(crate) async fn clean_up(&self, parser: &mut Parser, order: &Order) -> Result<bool, RoundError> {
         // Clears the cache, since the manifests may have been damaged meanwhile.
         self.store.drop_cached_manifests(order.stream);
         let contents = self.store.contents(order.stream).await?;
@@ -585,9 +597,7 @@ impl Rounds {
         let stays = |snapshot: &&Snapshot| !removals.snapshots.contains(&snapshot.name);
         let mut are_intact = Vec::new();
         for snapshot in contents.snapshots.iter().rev().filter(stays).take(2) {
-            let data = self.load(snapshot).await?;
-            are_intact.push(data.is_some());
-            tokio::task::spawn_blocking(move || drop(data)).await?;
+            are_intact.push(self.load(parser, snapshot).await?.is_some());
         }
         match are_intact[..] {
             [false, ..] => Ok(false),
@@ -642,26 +652,6 @@ impl Rounds {
             sleep(PAUSE).await;
         }
         Err(RoundError::Log { stream, source })
-    }
-
-    /// Returns the data of a stream that began empty, before its first record.
-    pub(crate) fn empty_data(&self) -> Data {
-        Data {
-            image: Image::new(self.image_options()),
-            written_at: WallTime::from_unix_millis(0),
-            engine_version: EngineVersion::new(0),
-        }
-    }
-
-    pub(crate) fn image_options(&self) -> ImageOptions {
-        ImageOptions {
-            // Tenants choose the keys. If they knew the seed, they could choose keys that make the hash table slow.
-            seed: self.process.get(),
-            memory_bytes_max: None,
-            policy: EvictionPolicy::NoEviction,
-            // There are no client requests.
-            request_bytes_max: 0,
-        }
     }
 
     /// Returns a number that distinguishes a new object from all others in the store.

@@ -3,6 +3,7 @@
 //! - It works only while it is the active snapshotter. When another one becomes active, it abandons its current work, which is safe at any
 //!   point.
 //! - A stream that fails is paused.
+//! - Each job has a `parser` of its own, which ends with it.
 //! - A stream that sleeps and needs nothing is looked at once a minute, or when its order changes.
 //!
 //! `round` and `origin` create the snapshots.
@@ -29,6 +30,7 @@ use crate::due::{self, Facts, Urgency};
 use crate::failure::Failure;
 use crate::orders::{Order, Orders, Origin};
 use crate::outage::Outage;
+use crate::parser::{Parser, StartParser};
 use crate::round::{Outcome, Progress, Rounds};
 use crate::scheduler::{Due, Scheduler, Task};
 use crate::store::Store;
@@ -95,6 +97,7 @@ impl SnapshotterOptions {
 pub struct Snapshotter {
     pub(crate) options: SnapshotterOptions,
     pub(crate) rounds: Rounds,
+    start_parser: StartParser,
     pub(crate) outage: Outage,
     pub(crate) orders: watch::Sender<Arc<Orders>>,
     streams: Mutex<BTreeMap<StreamId, StreamState>>,
@@ -120,6 +123,7 @@ struct Job<'a> {
     snapshotter: &'a Snapshotter,
     tenant: TenantId,
     began: BootTime,
+    reserved_bytes: u64,
 }
 
 impl Drop for Job<'_> {
@@ -131,7 +135,13 @@ impl Drop for Job<'_> {
 
 impl Snapshotter {
     /// Creates a snapshotter without orders.
-    pub fn new(options: SnapshotterOptions, log: Arc<dyn Log>, store: Store, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(
+        options: SnapshotterOptions,
+        log: Arc<dyn Log>,
+        store: Store,
+        clock: Arc<dyn Clock>,
+        start_parser: StartParser,
+    ) -> Self {
         let rounds = Rounds {
             store,
             log,
@@ -148,6 +158,7 @@ impl Snapshotter {
             scheduler: Mutex::new(Scheduler::new(options.memory_bytes_max)),
             options,
             rounds,
+            start_parser,
             orders: watch::Sender::new(Arc::default()),
             streams: Mutex::default(),
             focus: Mutex::default(),
@@ -281,12 +292,16 @@ impl Snapshotter {
         };
         let (stream, began) = (order.stream, job.began);
         self.with(stream, |state| state.worked_at = Some(began));
+        let timeout = self.rounds.store.objects.retry_policy.parser;
+        let mut parser = Parser::new(Arc::clone(&self.start_parser), job.reserved_bytes, timeout);
         let done = async {
             // The store of another platform may have been mounted instead. Nothing must be removed there.
             self.check_store().await?;
-            self.carry_out(order, task).await
+            self.carry_out(&mut parser, order, task).await
         };
         let done = done.await;
+        self.with(stream, |state| state.has_lost_parser = parser.has_ended());
+        drop(parser);
         let now = self.rounds.clock.boot();
         match done {
             Ok(()) => {
@@ -347,11 +362,11 @@ impl Snapshotter {
         orders.map(|order| &**order).collect()
     }
 
-    async fn carry_out(&self, order: &Order, task: Task) -> Result<(), Failure> {
+    async fn carry_out(&self, parser: &mut Parser, order: &Order, task: Task) -> Result<(), Failure> {
         let (stream, rounds) = (order.stream, &self.rounds);
         match (task, &order.origin) {
             (Task::Begin | Task::RetryBegin, Some(origin)) => {
-                rounds.begin(order, origin).await?;
+                rounds.begin(parser, order, origin).await?;
                 self.check_store().await
             }
             (Task::Begin | Task::RetryBegin, None) => Ok(()),
@@ -359,16 +374,16 @@ impl Snapshotter {
             (Task::SetLostAside, _) => self.set_lost_aside(order).await,
             (Task::Snapshot(_), _) => {
                 self.set_lost_aside(order).await?;
-                self.make_snapshot(order).await
+                self.make_snapshot(parser, order).await
             }
             (Task::CleanUp, _) => {
                 self.set_lost_aside(order).await?;
                 let now = rounds.clock.boot();
                 self.with(stream, |state| state.cleaned_up_at = Some(now));
-                if rounds.clean_up(order).await? {
+                if rounds.clean_up(parser, order).await? {
                     return Ok(());
                 }
-                self.make_snapshot(order).await
+                self.make_snapshot(parser, order).await
             }
         }
     }
@@ -411,11 +426,11 @@ impl Snapshotter {
         Ok(())
     }
 
-    async fn make_snapshot(&self, order: &Order) -> Result<(), Failure> {
+    async fn make_snapshot(&self, parser: &mut Parser, order: &Order) -> Result<(), Failure> {
         let began = self.rounds.clock.boot();
         let short_of_room = self.with(order.stream, |state| state.short_of_room);
         let mut progress = self.with(order.stream, |state| std::mem::take(&mut state.progress));
-        let made = self.rounds.snapshot(order, &mut progress, short_of_room).await;
+        let made = self.rounds.snapshot(parser, order, &mut progress, short_of_room).await;
         self.with(order.stream, |state| state.progress = progress);
         let outcome = made?;
         let now = self.rounds.clock.boot();
@@ -518,6 +533,7 @@ impl Snapshotter {
             // Keys of earlier sources are in memory while the next one is loaded.
             let joined_bytes = order.sources().nth(1).and(order.memory_bytes_max);
             let needed_bytes = loaded_bytes.unwrap_or(0).saturating_add(joined_bytes.unwrap_or(0));
+            let needed_bytes = if state.has_lost_parser { u64::MAX } else { needed_bytes };
             Some(Due {
                 tenant: order.tenant,
                 stream: order.stream,
@@ -546,6 +562,7 @@ impl Snapshotter {
             snapshotter: self,
             tenant: next.tenant,
             began: boot,
+            reserved_bytes: next.memory_bytes.min(self.options.memory_bytes_max),
         };
         Some((job, orders.streams.get(&next.stream)?, next.task))
     }

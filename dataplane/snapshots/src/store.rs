@@ -2,8 +2,7 @@
 //! Guarantees:
 //! - A snapshot exists once its manifest does. The manifest is written last, after the RDB file was read back and loaded.
 //! - Data is returned only if its length, checksums, number of keys and digest match the manifest.
-//! - In addition to the loaded data, only a few pieces of files are in memory, whatever their size and number. Computations run on worker
-//!   threads.
+//! - Only a few pieces of a file are in memory, whatever its size. A `parser` reads and writes their contents.
 //!
 //! `round` and `retention` decide when a snapshot is created and which ones are removed.
 
@@ -28,6 +27,7 @@ use tokio::sync::Semaphore;
 pub use self::bucket::Bucket;
 pub use self::copy::{Copied, Copier, CopyError};
 pub(crate) use self::list::{Snapshot, StreamContents};
+pub(crate) use self::load::Checksum;
 pub use self::load::{Damage, LoadError, OnProgress};
 
 pub(crate) use self::put::{Draft, PutError};

@@ -58,6 +58,8 @@ pub(crate) struct StreamState {
     /// Time of the last search for snapshots that can be removed.
     pub(crate) cleaned_up_at: Option<BootTime>,
     pub(crate) removed: bool,
+    /// Whether the parser of the last job has ended. The limit of its memory may have been too low, so the next job reserves all.
+    pub(crate) has_lost_parser: bool,
     /// End of the pause while only a part of a write is new.
     incomplete_until: Option<BootTime>,
     failed: Option<Failed>,

@@ -39,6 +39,7 @@ mod faults;
 mod limits;
 mod origins;
 mod outages;
+mod parsers;
 mod rounds;
 mod s3;
 mod stored;

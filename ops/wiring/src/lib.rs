@@ -90,6 +90,14 @@ pub enum Child {
         /// Maximum memory of the process, without its program and its stack.
         memory_bytes: u64,
     },
+    /// Parse the data of one job. Run by snapshotters.
+    #[command(hide = true)]
+    SnapshotParser {
+        /// Maximum memory of the process, without its program and its stack.
+        memory_bytes: u64,
+        #[command(flatten)]
+        parent: DieWithParent,
+    },
     /// Help a data node to install its handler of faults. Run by data nodes.
     #[command(hide = true)]
     FaultHelper(DieWithParent),
@@ -105,6 +113,9 @@ impl Child {
             Self::PluginCheck(arguments) => plugin_check::run(&arguments),
             Self::HealthCheck { address } => check_health(address).or_hint("tenure doctor says why"),
             Self::ScriptCompiler { memory_bytes } => script_compiler::run(memory_bytes),
+            Self::SnapshotParser { memory_bytes, parent } => {
+                parent.apply().and_then(|()| snapshot::parser::run(memory_bytes))
+            }
             Self::FaultHelper(parent) => parent
                 .apply()
                 .and_then(|()| fault_handler::run_helper().or_hint("see tenure server data --help")),

@@ -4,6 +4,7 @@
 //! begins again. Everything else is done by `tenure_snapshots`.
 
 pub(super) mod config;
+pub(super) mod parser;
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -63,7 +64,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         };
         let outcome = runtime::serve(&runtime, pin!(config.member().run(&process, serve)));
         if end == End::Stop {
-            // Encoding or loading a shard must not delay the shutdown.
+            // A slow object store must not delay the shutdown.
             runtime.shutdown_background();
             return outcome;
         }
@@ -146,5 +147,6 @@ fn snapshotter(config: &Config, node: NodeId, credentials: &Credentials, store: 
         Arc::new(log.map_err(no_client)?),
         store,
         Arc::new(MachineClock),
+        Arc::new(parser::start),
     ))
 }

@@ -3,13 +3,17 @@
 
 use std::io::{self, Read, Take, Write};
 use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use tenure_engine::rdb::{self, Limits, RdbError, Subset};
 use tenure_engine::{Image, ImageOptions, Mode, Slots};
-use tenure_types::StreamId;
+use tenure_types::{StreamId, WallTime};
 
-use super::messages::{Answer, LENGTHS_BYTES, Request, head, lengths};
-use crate::{LoadError, Manifest, ObjectError};
+use super::messages::{Answer, Import, LENGTHS_BYTES, Request, Summary, Written, head, lengths};
+use crate::archive::take_record;
+use crate::objects::PIECE_BYTES;
+use crate::{LoadError, Manifest, ObjectError, decompressed};
 
 /// Data of a snapshot.
 #[derive(Debug)]
@@ -53,6 +57,44 @@ pub fn load_newest(
     }
 }
 
+/// Carries out the requests of one job of a snapshotter. Blocks until the socket is closed, which is returned as an error. `seed` is for
+/// hashes of keys, and must be random: a tenant that knew it could choose keys that make the hash table slow.
+pub fn serve_job(socket: UnixStream, seed: u64) -> io::Result<()> {
+    let options = ImageOptions::unlimited(seed, 0);
+    let (mut image, mut joined) = (Image::new(options), None);
+    let take = |image: &mut Image| std::mem::replace(image, Image::new(options));
+    loop {
+        let ((request, body), mut applied) = (receive(&socket)?, Vec::new());
+        let answer = match request {
+            Request::Load => {
+                drop(take(&mut image));
+                let loaded = load(&socket, &manifest(&body)?, &Subset::all(), options, &|_, _| {});
+                loaded.map(|loaded| image = loaded).err().unwrap_or(Answer::Done)
+            }
+            Request::Import(file) => import(&socket, file, &mut image).err().unwrap_or(Answer::Done),
+            Request::Replay { time, memory_bytes_max } => {
+                let replayed = replay(&mut image, body.into(), time, memory_bytes_max);
+                replayed.map(|ends| applied = ends).err().unwrap_or(Answer::Done)
+            }
+            Request::EndReplay => summary(&mut image),
+            Request::Join([own, shard]) => {
+                let joined = joined.get_or_insert_with(|| Image::new(options));
+                let parent = joined.inherit(take(&mut image), Slots::of(own).and(&Slots::of(shard)));
+                joined.join(parent);
+                summary(joined)
+            }
+            Request::Write(aux_fields) => {
+                let image = joined.take().unwrap_or(take(&mut image));
+                Answer::Written(write(&socket, &image, &aux_fields)?)
+            }
+            Request::Piece | Request::End { .. } | Request::NoSnapshot { .. } | Request::StoreFailed(_) => {
+                return Err(io::ErrorKind::InvalidData.into());
+            }
+        };
+        send(&socket, &answer, &applied)?;
+    }
+}
+
 /// Loads and verifies the data of a snapshot. The digest is verified only if all of its keys are in `subset`.
 fn load(
     socket: &UnixStream,
@@ -89,6 +131,67 @@ fn load(
         return Err(Answer::Unreadable(text.into()));
     }
     Ok(image)
+}
+
+fn import(socket: &UnixStream, import: Import, image: &mut Image) -> Result<(), Answer> {
+    let (slots, now) = (Slots::of(import.slots), import.now);
+    image.begin_turn(now, Mode::Replica);
+    let wanted = |key: &[u8], expires_at: Option<WallTime>| slots.has_key(key) && expires_at.is_none_or(|at| at > now);
+    let limits = Limits {
+        memory_bytes_max: usize::try_from(import.memory_bytes_max).unwrap_or(usize::MAX),
+        bytes_max: import.unpacked_bytes_max,
+    };
+    decompressed(FileReader::new(socket, &|_| {}))
+        .map_err(|source| RdbError::Io { at: 0, source })
+        .and_then(|from| rdb::read_within(limits, from, image, wanted))
+        .map_err(refused)?;
+    // The export of a full shard must fit into one of the same size.
+    if image.memory_bytes() as u64 > import.shard_bytes_max.map_or(u64::MAX, Image::full_bytes) {
+        return Err(Answer::ShardFull);
+    }
+    // An import has data only. Older engines must be able to read its snapshot.
+    image.forget_settings();
+    Ok(())
+}
+
+/// Returns for each applied record whether it ends a turn.
+fn replay(image: &mut Image, mut records: Bytes, time: Duration, memory_bytes_max: u64) -> Result<Vec<u8>, Answer> {
+    let (began, mut ends) = (Instant::now(), Vec::new());
+    while !records.is_empty() {
+        let record = take_record(&mut records).map_err(|error| unreadable(&error))?;
+        let ends_turn = image.replay_record(record.epoch, record.written_at, &record.payload);
+        let ends_turn = ends_turn.map_err(|error| unreadable(&error))?;
+        // One short record can copy a large value.
+        if (image.memory_bytes() + image.open_turn_bytes()) as u64 > memory_bytes_max {
+            return Err(Answer::TooLarge);
+        }
+        ends.push(u8::from(ends_turn));
+        if began.elapsed() >= time {
+            break;
+        }
+    }
+    Ok(ends)
+}
+
+fn summary(image: &mut Image) -> Answer {
+    Answer::Summary(Summary {
+        is_within_turn: image.drop_open_turn(),
+        is_sealed: image.metadata().seal.is_some(),
+        memory_bytes: image.memory_bytes() as u64,
+    })
+}
+
+fn write(socket: &UnixStream, image: &Image, aux_fields: &[(String, String)]) -> io::Result<Written> {
+    let aux_fields = Vec::from_iter(aux_fields.iter().map(|(name, value)| (&**name, &**value)));
+    let piece = Vec::new();
+    let mut file = FileWriter { socket, piece };
+    let keys = rdb::write(image, &aux_fields, &mut file)?.keys;
+    send(socket, &Answer::Piece, &file.piece)?;
+    Ok(Written {
+        keys,
+        digest: image.digest(),
+        memory_bytes: image.memory_bytes() as u64,
+    })
 }
 
 fn manifest(body: &[u8]) -> io::Result<Manifest> {
@@ -149,6 +252,27 @@ impl Read for FileReader<'_> {
 impl Drop for FileReader<'_> {
     fn drop(&mut self) {
         let _ = io::copy(&mut self.piece, &mut io::sink());
+    }
+}
+
+/// Writer of a file that sends a piece when it is full and more follows. So the last piece remains, and is not empty.
+struct FileWriter<'a> {
+    socket: &'a UnixStream,
+    piece: Vec<u8>,
+}
+
+impl Write for FileWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.piece.len() == PIECE_BYTES && !bytes.is_empty() {
+            send(self.socket, &Answer::Piece, &self.piece)?;
+            self.piece.clear();
+        }
+        let (now, _) = bytes.split_at(bytes.len().min(PIECE_BYTES - self.piece.len()));
+        self.piece.write(now)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

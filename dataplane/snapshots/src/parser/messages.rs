@@ -1,11 +1,15 @@
 //! Messages between a parser and the process that has the store. Both are the same program, so the format is not stable.
-//! Each request gets one answer, so neither side writes while the other one does.
+//! The sides take turns, so neither writes while the other one does.
 //!
 //! ```text
 //!   frame = length of the message (u32), length of the body (u32), message in JSON, body
 //! ```
 
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
+use tenure_types::WallTime;
 
 use super::ParserError;
 
@@ -31,6 +35,30 @@ pub(crate) enum Request {
     NoSnapshot { stream: u64, damaged: usize },
     /// The object store failed. Gets no answer.
     StoreFailed(String),
+    /// Load a file of a user, which is asked for like that of a snapshot.
+    Import(Import),
+    /// Apply the records of the body, and stop after the first one that ends later than `time`. The body of the answer has a byte for each applied
+    /// record, which is 1 if it ends a turn.
+    Replay { time: Duration, memory_bytes_max: u64 },
+    /// See [`Parser::end_replay`](super::Parser::end_replay).
+    EndReplay,
+    /// See [`Parser::join`](super::Parser::join).
+    Join([Vec<RangeInclusive<u16>>; 2]),
+    /// See [`Parser::write`](super::Parser::write).
+    Write(Vec<(String, String)>),
+}
+
+/// Import of the keys in these slots that have not expired, and of the libraries of functions, which every shard needs.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Import {
+    pub(crate) slots: Vec<RangeInclusive<u16>>,
+    pub(crate) now: WallTime,
+    /// Maximum size of the decompressed file.
+    pub(crate) unpacked_bytes_max: u64,
+    /// Memory that reading may take.
+    pub(crate) memory_bytes_max: u64,
+    /// Memory limit of the shard's keys.
+    pub(crate) shard_bytes_max: Option<u64>,
 }
 
 /// Message from a parser, which may have been taken over.
@@ -44,12 +72,44 @@ pub(crate) enum Answer {
     TooLarge,
     /// The data cannot be read.
     Unreadable(Reason),
+    /// The imported keys don't fit into their shard.
+    ShardFull,
+    /// The request was carried out, with this result.
+    Summary(Summary),
+    /// The body is the next piece of the file that is being written. Another answer follows.
+    Piece,
+    /// The file is complete.
+    Written(Written),
+}
+
+/// State of the data in a parser.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Summary {
+    pub(crate) memory_bytes: u64,
+    pub(crate) is_sealed: bool,
+    /// Whether the records ended within a turn, of which nothing is in the data.
+    pub(crate) is_within_turn: bool,
+}
+
+/// Description of the data in a written file, as in its manifest.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Written {
+    pub(crate) keys: u64,
+    pub(crate) digest: u64,
+    pub(crate) memory_bytes: u64,
 }
 
 impl Answer {
     /// Fails unless the request was carried out.
     pub(crate) fn done(&self) -> Result<(), ParserError> {
         matches!(self, Self::Done).then_some(()).ok_or(ParserError::Invalid)
+    }
+
+    pub(super) fn summary(&self) -> Result<Summary, ParserError> {
+        let Self::Summary(summary) = self else {
+            return Err(ParserError::Invalid);
+        };
+        Ok(*summary)
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::TryFutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, timeout};
@@ -19,6 +20,7 @@ pub(crate) struct Peer {
     socket: UnixStream,
     /// `None` waits forever.
     patience: Option<Patience>,
+    pub(super) has_ended: bool,
 }
 
 /// Limits of the time that is spent waiting for a parser.
@@ -57,7 +59,11 @@ impl Peer {
     pub(crate) fn new(socket: std::os::unix::net::UnixStream, patience: Option<Patience>) -> Result<Self, ParserError> {
         let socket = socket.set_nonblocking(true).and_then(|()| UnixStream::from_std(socket));
         let socket = socket.map_err(ParserError::Start)?;
-        Ok(Self { socket, patience })
+        Ok(Self {
+            socket,
+            patience,
+            has_ended: false,
+        })
     }
 
     /// Sends a request, and returns its answer, which must have no body.
@@ -69,7 +75,7 @@ impl Peer {
     pub(crate) async fn send(&mut self, request: &Request, body: &[u8]) -> Result<(), ParserError> {
         let head = head(request, body)?;
         for bytes in [&head[..]].into_iter().chain(body.chunks(WRITE_BYTES)) {
-            within(&mut self.patience, self.socket.write_all(bytes)).await?;
+            self.within(async |socket| socket.write_all(bytes).await).await?;
         }
         Ok(())
     }
@@ -77,29 +83,30 @@ impl Peer {
     /// Returns the next answer with its body.
     pub(crate) async fn receive(&mut self, body_bytes_max: usize) -> Result<(Answer, Bytes), ParserError> {
         let mut start = [0; LENGTHS_BYTES];
-        within(&mut self.patience, self.socket.read_exact(&mut start)).await?;
+        self.within(async |socket| socket.read_exact(&mut start).await).await?;
         let (answer_bytes, body_bytes) = lengths(start);
         if answer_bytes > ANSWER_BYTES_MAX || body_bytes > body_bytes_max {
             return Err(ParserError::Invalid);
         }
         let mut frame = vec![0; answer_bytes + body_bytes];
-        within(&mut self.patience, self.socket.read_exact(&mut frame)).await?;
+        self.within(async |socket| socket.read_exact(&mut frame).await).await?;
         let mut body = Bytes::from(frame);
         let answer = serde_json::from_slice(&body.split_to(answer_bytes));
         Ok((answer.map_err(|_| ParserError::Invalid)?, body))
     }
-}
 
-async fn within<T>(
-    patience: &mut Option<Patience>,
-    transfer: impl Future<Output = io::Result<T>>,
-) -> Result<T, ParserError> {
-    let Some(Patience { timeout: after, left }) = patience else {
-        return Ok(transfer.await?);
-    };
-    let began = Instant::now();
-    let done = timeout(*after, transfer).await;
-    let done = done.map_err(|_| ParserError::TimedOut { after: *after })?;
-    *left = left.checked_sub(began.elapsed()).ok_or(ParserError::Overdue)?;
-    Ok(done?)
+    async fn within<T>(
+        &mut self,
+        transfer: impl AsyncFnOnce(&mut UnixStream) -> io::Result<T>,
+    ) -> Result<T, ParserError> {
+        let transfer = transfer(&mut self.socket).inspect_err(|_| self.has_ended = true);
+        let Some(Patience { timeout: after, left }) = &mut self.patience else {
+            return Ok(transfer.await?);
+        };
+        let began = Instant::now();
+        let done = timeout(*after, transfer).await;
+        let done = done.map_err(|_| ParserError::TimedOut { after: *after })?;
+        *left = left.checked_sub(began.elapsed()).ok_or(ParserError::Overdue)?;
+        Ok(done?)
+    }
 }

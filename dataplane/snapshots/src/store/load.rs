@@ -1,7 +1,7 @@
 //! Loading of snapshots: gives their files to a parser.
 //! Guarantees that a parser learns whether a file was intact before it uses the data, and that a slow one holds up no other. Parses nothing.
 
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::net::UnixStream;
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use object_store::path::Path;
-use tenure_engine::rdb::{self, Limits, RdbError, Subset};
-use tenure_engine::{Image, ImageOptions, Mode, Slots};
+use tenure_engine::ImageOptions;
+use tenure_engine::rdb::Subset;
 use tenure_types::StreamId;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
@@ -22,7 +21,6 @@ use crate::manifest::{Manifest, ManifestError};
 use crate::names::SnapshotName;
 use crate::objects::{ObjectError, PIECE_BYTES};
 use crate::parser::{Answer, Loaded, ParserError, Patience, Peer, Request, load_newest};
-use crate::pipe::{self, Checksum, PieceReader};
 
 /// Maximum number of pieces of one file in memory: those in flight, one that is queued, and the one that is being read.
 const PIECES_OF_ONE_MAX: u32 = 5;
@@ -61,9 +59,6 @@ pub enum LoadError {
     /// The parser has lost its connection to the store.
     #[error("the node has stopped sending the snapshot")]
     Closed(#[from] io::Error),
-    /// A worker thread panicked, or the process is stopping.
-    #[error("the loading thread ended unexpectedly")]
-    Ended(#[from] JoinError),
 }
 
 /// Kind of damage of a snapshot.
@@ -97,21 +92,20 @@ pub enum Damage {
         /// Text of the parser.
         reason: String,
     },
-    /// The RDB file cannot be parsed.
-    #[error(transparent)]
-    Rdb(#[from] RdbError),
-    /// The loaded data differs from what was written.
-    #[error("it contains {found_keys} keys with digest {found:016x}, not {stored_keys} with {stored:016x}")]
-    Data {
-        /// Number of keys according to the manifest.
-        stored_keys: u64,
-        /// Digest according to the manifest.
-        stored: u64,
-        /// Actual number of keys.
-        found_keys: u64,
-        /// Actual digest.
-        found: u64,
-    },
+}
+
+/// Number and checksum of the bytes of a file.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Checksum {
+    pub(crate) bytes: u64,
+    pub(crate) crc32c: u32,
+}
+
+impl Checksum {
+    pub(crate) fn add(&mut self, bytes: &[u8]) {
+        self.bytes += bytes.len() as u64;
+        self.crc32c = crc32c::crc32c_append(self.crc32c, bytes);
+    }
 }
 
 /// Receiver of the snapshot that is being read, and of the number of bytes that were read from its file. Is called on another thread.
@@ -268,107 +262,9 @@ impl Store {
         Ok(answer)
     }
 
-    /// Loads and verifies the data of a snapshot. The digest is verified only if all of its keys are in `subset`.
-    pub(crate) async fn load(
-        &self,
-        manifest: &Manifest,
-        subset: Subset,
-        options: ImageOptions,
-        on_progress: OnProgress,
-    ) -> Result<Image, LoadError> {
-        let (file, stored) = (Path::from(manifest.file.as_str()), manifest.bytes);
-        match self.objects.head(&file).await.map(|found| found.size) {
-            Ok(found) if found == stored => {}
-            Ok(found) => return Err(self.damaged(&manifest.file, Damage::Bytes { stored, found })),
-            Err(ObjectError::Missing { .. }) => return Err(self.damaged(&manifest.file, Damage::Missing)),
-            Err(error) => return Err(error.into()),
-        }
-        let pieces = u32::try_from(stored.div_ceil(PIECE_BYTES as u64)).unwrap_or(u32::MAX);
-        // An error would mean that the semaphore is closed, which never happens.
-        let _permits = self.load_permits.acquire_many(pieces.clamp(1, PIECES_OF_ONE_MAX)).await;
-        let (to, from) = pipe::to_thread();
-        let expected = manifest.clone();
-        let reading = spawn_blocking(move || read(&expected, &subset, options, from, &*on_progress));
-        let (given, read) = tokio::join!(self.objects.read(&file, 0..stored, to), reading);
-        match given {
-            Err(ObjectError::Missing { .. }) => return Err(self.damaged(&manifest.file, Damage::Missing)),
-            given => given?,
-        }
-        read?.map_err(
-            |damage| match matches!(damage, Damage::Rdb(RdbError::TooLarge { .. })) {
-                true => LoadError::TooLarge,
-                false => self.damaged(&manifest.file, damage),
-            },
-        )
-    }
-
     fn damaged(&self, file: &str, source: Damage) -> LoadError {
         self.counts().damaged.inc();
         let file = file.to_owned();
         LoadError::Damaged { file, source }
-    }
-}
-
-fn read(
-    manifest: &Manifest,
-    subset: &Subset,
-    options: ImageOptions,
-    mut from: PieceReader,
-    on_progress: &dyn Fn(&Manifest, u64),
-) -> Result<Image, Damage> {
-    let mut image = Image::new(options);
-    image.begin_turn(manifest.written_at, Mode::Replica);
-    let on_progress = |read_bytes| on_progress(manifest, read_bytes);
-    on_progress(0);
-    let counted = ProgressReader {
-        from: &mut from,
-        read_bytes: 0,
-        on_progress,
-    };
-    let (is_whole, mut others) = (subset.slots == Slots::all(), 0);
-    let wanted = |key: &[u8], _| {
-        let is_wanted = is_whole || subset.slots.has_key(key);
-        others += u64::from(!is_wanted);
-        is_wanted
-    };
-    let limits = Limits {
-        memory_bytes_max: subset.memory_bytes_max,
-        ..Limits::NONE
-    };
-    let found_keys = rdb::read_within(limits, counted, &mut image, wanted)?.keys + others;
-    let Checksum { bytes, crc32c } = from.finish();
-    if bytes != manifest.bytes {
-        let stored = manifest.bytes;
-        return Err(Damage::Bytes { stored, found: bytes });
-    }
-    if crc32c != manifest.crc32c {
-        let stored = manifest.crc32c;
-        return Err(Damage::Checksum { stored, found: crc32c });
-    }
-    let found = if others == 0 { image.digest() } else { manifest.digest };
-    if (found_keys, found) != (manifest.keys, manifest.digest) {
-        return Err(Damage::Data {
-            stored_keys: manifest.keys,
-            stored: manifest.digest,
-            found_keys,
-            found,
-        });
-    }
-    Ok(image)
-}
-
-/// Reader that reports the number of bytes that were read so far.
-struct ProgressReader<'r, T> {
-    from: &'r mut PieceReader,
-    read_bytes: u64,
-    on_progress: T,
-}
-
-impl<T: Fn(u64)> Read for ProgressReader<'_, T> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let read = self.from.read(into)?;
-        self.read_bytes += read as u64;
-        (self.on_progress)(self.read_bytes);
-        Ok(read)
     }
 }

@@ -1,22 +1,20 @@
 //! Writing of snapshots.
 
-use std::io;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use object_store::path::Path;
-use tenure_engine::{Image, ImageOptions, rdb};
 use tenure_log::Chain;
 use tenure_types::{Lsn, StreamId, TenantId, WallTime};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 
-use super::{LoadError, Store};
+use super::{Checksum, LoadError, Store};
 use crate::manifest::Manifest;
 use crate::names::SnapshotName;
 use crate::objects::ObjectError;
-use crate::pipe::{self, Checksum, PieceWriter};
+use crate::parser::{Parser, ParserError, Written};
 use crate::position::LogPosition;
 use crate::replay::Data;
 
@@ -49,36 +47,25 @@ pub(crate) enum PutError {
     /// The manifest cannot be read back.
     #[error("the manifest was written but cannot be read back")]
     ManifestLost,
-    /// A worker thread panicked, or the process is stopping.
-    #[error("the writing thread ended unexpectedly")]
-    Ended(#[from] JoinError),
-    /// The data could not be encoded completely, although the store accepted all of it. Not expected to happen.
-    #[error("the RDB file cannot be written")]
-    Io(#[from] io::Error),
-}
-
-/// Checksums of the written data.
-struct Written {
-    sum: Checksum,
-    keys: u64,
-    digest: u64,
-    memory_bytes: u64,
+    /// The parser failed.
+    #[error(transparent)]
+    Parser(#[from] ParserError),
 }
 
 impl Store {
-    /// Creates a snapshot and returns its manifest. `unique` names the RDB file and must never have been used before.
+    /// Creates a snapshot of the data in a parser, and returns its manifest. `unique` names the RDB file and must never have been used before.
     pub(crate) async fn put(
         &self,
         draft: Draft,
         data: Data,
         name: SnapshotName,
         unique: u64,
-        options: ImageOptions,
+        parser: &mut Parser,
     ) -> Result<Manifest, PutError> {
         let file = SnapshotName { unique, ..name }.rdb_file(draft.stream);
         // 1. Write the file. 2. Read it back from the store and load it. 3. Write the manifest.
         // A crash before step 3 leaves a file that does not count as a snapshot. It is removed after some time.
-        let manifest = match self.put_file(draft, data, &file, options).await {
+        let manifest = match self.put_file(draft, data, &file, parser).await {
             Ok(manifest) => manifest,
             Err(error) => {
                 // The file may be as large as the shard, and each retry would leave another one.
@@ -98,15 +85,9 @@ impl Store {
     }
 
     /// Writes and verifies the RDB file. Returns the manifest for it.
-    async fn put_file(
-        &self,
-        draft: Draft,
-        data: Data,
-        file: &Path,
-        options: ImageOptions,
-    ) -> Result<Manifest, PutError> {
+    async fn put_file(&self, draft: Draft, data: Data, file: &Path, parser: &mut Parser) -> Result<Manifest, PutError> {
         let (written_at, engine_version) = (data.written_at, data.engine_version);
-        let written = self.write(&draft, data.image, file).await?;
+        let (sum, written) = self.write(&draft, parser, file).await?;
         let manifest = Manifest {
             stream: draft.stream,
             tenant: draft.tenant,
@@ -119,53 +100,33 @@ impl Store {
             slots: draft.slots,
             engine_version,
             file: file.to_string(),
-            bytes: written.sum.bytes,
-            crc32c: written.sum.crc32c,
+            bytes: sum.bytes,
+            crc32c: sum.crc32c,
             keys: written.keys,
             digest: written.digest,
             memory_bytes: written.memory_bytes,
             appended_bytes: draft.appended_bytes,
             begins_with_data: draft.begins_with_data,
         };
-        let verified = self
-            .load(&manifest, rdb::Subset::all(), options, Arc::new(|_, _| {}))
-            .await?;
-        // Dropped on a worker thread, since large data takes a while to free.
-        spawn_blocking(move || drop(verified)).await?;
+        self.give(parser.peer()?, &manifest).await?;
         Ok(manifest)
     }
 
-    async fn write(&self, draft: &Draft, image: Image, file: &Path) -> Result<Written, PutError> {
+    async fn write(&self, draft: &Draft, parser: &mut Parser, file: &Path) -> Result<(Checksum, Written), PutError> {
         let aux_fields = [
             ("tenure-stream", draft.stream.to_string()),
             ("tenure-lsn", Lsn::count(draft.position.tail).to_string()),
             ("tenure-chain", Chain::to_string(&draft.position.chain)),
         ];
-        let (to, pieces) = pipe::to_task();
-        let mut writing = spawn_blocking(move || write(&image, &aux_fields, to));
-        let mut written = None;
-        let is_complete = async {
-            let done = (&mut writing).await;
-            let is_complete = matches!(done, Ok(Ok(_)));
-            written = Some(done);
-            is_complete
+        let aux_fields = aux_fields.map(|(name, value)| (name.to_owned(), value)).into();
+        let ((to, pieces), (completed, is_complete)) = (mpsc::channel(1), oneshot::channel());
+        let writing = async move {
+            let written = parser.write(aux_fields, to).await;
+            written.inspect(|_| _ = completed.send(()))
         };
-        self.objects.write(file, pieces, is_complete).await?;
-        match written {
-            Some(done) => Ok(done??),
-            None => Ok(writing.await??),
-        }
+        let is_complete = is_complete.map(|completed| completed.is_ok());
+        let (stored, written) = tokio::join!(self.objects.write(file, pieces, is_complete), writing);
+        stored?;
+        Ok(written?)
     }
-}
-
-fn write(image: &Image, aux_fields: &[(&'static str, String)], mut to: PieceWriter) -> io::Result<Written> {
-    let aux_fields: Vec<_> = aux_fields.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let keys = rdb::write(image, &aux_fields, &mut to)?.keys;
-    let sum = to.finish()?;
-    Ok(Written {
-        sum,
-        keys,
-        digest: image.digest(),
-        memory_bytes: image.memory_bytes() as u64,
-    })
 }

@@ -1,6 +1,5 @@
 //! Rounds: which snapshots are created, which records the log drops, and which files are removed.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use object_store::ObjectStoreExt;
@@ -761,11 +760,8 @@ async fn a_damaged_snapshot_of_an_idle_shard_is_replaced() {
         assert!(reported.snapshots.len() <= 3, "{:?}", lsns(&reported));
         let snapshots = world.clean.contents(STREAM).await.unwrap().snapshots;
         let newest = &snapshots.last().unwrap().manifest;
-        world
-            .clean
-            .load(newest, tenure_engine::rdb::Subset::all(), OPTIONS, Arc::new(|_, _| ()))
-            .await
-            .unwrap();
+        let loaded = world.clean.newest(STREAM, OPTIONS).await.unwrap().unwrap();
+        assert_eq!(loaded.manifest, *newest);
     }
 }
 

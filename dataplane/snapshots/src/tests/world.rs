@@ -1,6 +1,7 @@
 //! Test environment: a log in memory, a writer that records the data after each write, an object store with faults, and a snapshotter.
 
 use std::num::NonZeroU64;
+use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use tenure_wire::control_v1 as wire;
 use super::faults::{Faulty, splitmix};
 use crate::objects::RetryPolicy;
 use crate::position::LogPosition;
-use crate::{LoadError, Loaded, Snapshotter, SnapshotterOptions, Store};
+use crate::{LoadError, Loaded, Snapshotter, SnapshotterOptions, StartParser, Store};
 
 pub(super) const RETRY_POLICY: RetryPolicy = RetryPolicy {
     request: Duration::from_secs(20),
@@ -103,7 +104,15 @@ impl World {
         change(&mut options);
         let store = Store::new(Arc::new(self.faulty.clone()), self.retry_policy);
         let clock = Arc::clone(&self.clock) as Arc<dyn Clock>;
-        self.snapshotter = Snapshotter::new(options, Arc::new(self.log.clone()), store, clock);
+        self.snapshotter = Snapshotter::new(options, Arc::new(self.log.clone()), store, clock, Arc::new(on_thread));
+        self
+    }
+
+    /// Restarts the snapshotter with other parsers, which have this timeout.
+    pub(super) fn with_parsers(mut self, start: StartParser, parser: Option<Duration>) -> Self {
+        let store = Store::new(Arc::new(self.faulty.clone()), RetryPolicy { parser, ..RETRY_POLICY });
+        let (options, clock) = (self.snapshotter.options.clone(), Arc::clone(&self.clock));
+        self.snapshotter = Snapshotter::new(options, Arc::new(self.log.clone()), store, clock, start);
         self
     }
 
@@ -229,6 +238,11 @@ impl World {
     }
 }
 
+/// Starts a parser on a thread, which ends when its socket is closed.
+pub(super) fn on_thread(socket: UnixStream, _: u64) -> std::io::Result<Box<dyn Send>> {
+    Ok(Box::new(std::thread::spawn(|| crate::serve_job(socket, 7))))
+}
+
 fn snapshotter(
     clock: &Arc<ManualClock>,
     log: &MemoryLog,
@@ -247,6 +261,7 @@ fn snapshotter(
         Arc::new(log.clone()),
         store,
         Arc::clone(clock) as Arc<dyn Clock>,
+        Arc::new(on_thread),
     )
 }
 

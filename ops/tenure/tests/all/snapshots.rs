@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::cluster_async::ClusterConnection;
 use redis::{AsyncCommands, Value, cmd, pipe};
+use rustix::process::{Pid, Signal, kill_process};
 use tenure_admin::{ConditionType, List, Snapshot};
 use tenure_devcluster::Profile;
 use tenure_proxies::{Direction, Flow, Seen};
@@ -20,7 +21,7 @@ use crate::support::control_plane::load::Load;
 use crate::support::control_plane::{Plane, Shape, TENANT};
 use crate::support::redis_server::{Data, RedisServer, data_of, redis_8, valkey_9};
 use crate::support::s3_server::S3Server;
-use crate::support::wait::until_true;
+use crate::support::wait::{until, until_true};
 use crate::support::write_history::{History, IN_FLIGHT, text_of};
 
 const KEYS: usize = 3000;
@@ -58,6 +59,15 @@ async fn fill(client: &ClusterConnection, keys: std::ops::Range<usize>) {
 fn snapshots(plane: &Plane, cluster: &str) -> Vec<Snapshot> {
     let list: List<Snapshot> = plane.shell.json(&["snapshot", "list", cluster]);
     list.items
+}
+
+/// Returns the ids of the children of a process.
+fn children(parent: u32) -> Vec<u32> {
+    let parent = format!("\nPPid:\t{parent}\n");
+    let pids = fs::read_dir("/proc").unwrap().flatten();
+    let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter(|pid| fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| status.contains(&parent)))
+        .collect()
 }
 
 /// Returns the data that redis-server loads from the newest file of each shard.
@@ -257,6 +267,58 @@ async fn another_snapshotter_continues_after_a_kill_and_a_node_starts_from_s3() 
     check_keys(&client, 0..20).await;
     let found: String = cmd("GET").arg("large").query_async(&mut client).await.unwrap();
     assert!(found == large, "it has {} bytes", found.len());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_killed_parser_fails_only_its_job_and_the_next_attempt_makes_the_snapshot() {
+    let plane = Plane::start("parser", shape().with_data_nodes(1).with_long_leases()).await;
+    let mut client = plane.create("shop", 0).client().await;
+    let () = client.set("first", 1).await.unwrap();
+    plane.tenure("snapshot create shop --wait");
+    let fleet = plane.snapshot.as_ref().unwrap();
+    let snapshotter = fleet.process(fleet.id()).unwrap();
+    until_true("no parser is left", async || children(snapshotter.id()).is_empty()).await;
+
+    // Opening a named pipe blocks, so the next job waits with its parser for the file that it begins with.
+    let pipe = plane.snapshots().join("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let files = snapshots(&plane, "shop").into_iter().enumerate();
+    let files = files.map(|(number, one)| [one.file, format!("aside-{number}")]);
+    let files = Vec::from_iter(files.map(|names| names.map(|name| plane.snapshots().join(name))));
+    for [file, aside] in &files {
+        fs::rename(file, aside).unwrap();
+        fs::hard_link(&pipe, file).unwrap();
+    }
+    let () = client.set("second", 2).await.unwrap();
+    plane.tenure("snapshot create shop");
+    let parser = until("a parser is confined", async || {
+        let parser = children(snapshotter.id()).pop()?;
+        let limits = fs::read_to_string(format!("/proc/{parser}/limits")).ok()?;
+        let limit = |name| {
+            limits
+                .lines()
+                .find_map(|line| line.strip_prefix(name)?.split_whitespace().next())
+        };
+        (limit("Max open files")? == "0" && limit("Max data size")? != "unlimited").then_some(parser)
+    })
+    .await;
+    assert_eq!(fs::read(format!("/proc/{parser}/environ")).unwrap(), b"");
+    kill_process(Pid::from_raw(parser.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
+    for [file, aside] in &files {
+        fs::rename(aside, file).unwrap();
+    }
+    let _unblocks = fs::File::options().read(true).write(true).open(&pipe).unwrap();
+
+    until_true("the next attempt has made the snapshot", async || {
+        snapshots(&plane, "shop").first().is_some_and(|newest| newest.keys == 2)
+    })
+    .await;
+    let output = fs::read_to_string(snapshotter.output()).unwrap();
+    assert!(
+        output.contains("the process that parses the data has ended"),
+        "{output}"
+    );
+    until_true("no parser is left", async || children(snapshotter.id()).is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -1,0 +1,204 @@
+//! Parsers of jobs: each job has its own, and none is trusted.
+
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tenure_types::{GroupId, StreamId};
+use tenure_wire::control_v1 as wire;
+
+use super::STREAM;
+use super::world::{World, Writer, on_thread, order_of};
+use crate::StartParser;
+use crate::objects::PIECE_BYTES;
+use crate::parser::{Answer, Parser, ParserError, Patience, Peer};
+
+const OTHER: StreamId = StreamId::new(GroupId::new(0), 2);
+
+/// Limit of a parser for a shard of 1 MiB.
+const SMALL_BYTES: u64 = (1 << 30) + (6 << 20);
+
+/// Memory limits of the parsers that were started, and a value that each of them holds until it is killed.
+type Started = Arc<Mutex<Vec<(u64, Arc<()>)>>>;
+
+/// Returns parsers of which the first is this function.
+fn parsers(first: impl FnOnce(UnixStream) + Send + 'static) -> (StartParser, Started) {
+    let (first, started) = (Mutex::new(Some(first)), Started::default());
+    let list = Arc::clone(&started);
+    let start = move |socket, bytes| -> std::io::Result<Box<dyn Send>> {
+        let alive = Arc::new(());
+        list.lock().unwrap().push((bytes, Arc::clone(&alive)));
+        match first.lock().unwrap().take() {
+            Some(first) => drop(std::thread::spawn(|| first(socket))),
+            None => drop(on_thread(socket, bytes)),
+        }
+        Ok(Box::new(alive))
+    };
+    (Arc::new(start), started)
+}
+
+fn frame(answer: &str, body: &[u8]) -> Vec<u8> {
+    let length = |bytes: usize| u32::try_from(bytes).unwrap().to_le_bytes();
+    [&length(answer.len())[..], &length(body.len()), answer.as_bytes(), body].concat()
+}
+
+/// Returns a parser that sends these bytes whatever it is asked, and then hangs.
+fn saying(bytes: Vec<u8>) -> impl FnOnce(UnixStream) {
+    move |mut socket| {
+        let _ = socket.write_all(&bytes);
+        let _ = socket.read_to_end(&mut Vec::new());
+    }
+}
+
+/// Runs a job with a bad parser, then that of another tenant, and then the next attempt. Returns the failure, and the limits of the parsers.
+async fn failure_of(bad: impl FnOnce(UnixStream) + Send + 'static, timeout: Duration) -> (String, Vec<u64>) {
+    let (start, started) = parsers(bad);
+    let world = World::new(1).with_parsers(start, Some(timeout));
+    let (mut orders, mut writers) = (Vec::new(), Vec::new());
+    for (tenant, stream) in [(1, STREAM), (2, OTHER)] {
+        let mut writer = Writer::of(&world, stream, false).await;
+        writer.write_some(30).await;
+        writers.push((stream, writer));
+        orders.push(wire::StreamOrder {
+            tenant,
+            memory_bytes: 1 << 20,
+            ..order_of(stream)
+        });
+    }
+    world.carry_out(&orders[..1]).await;
+    let failed = world.reported(STREAM);
+    world.carry_out(&orders).await;
+    let other = world.reported(OTHER);
+    assert!(failed.snapshots.is_empty() && !failed.failure_is_final, "{failed:?}");
+    assert!(world.clean.contents(STREAM).await.unwrap().orphans.is_empty());
+    assert_eq!((other.snapshots.len(), other.failure), (2, None));
+
+    world.clock.advance(Duration::from_secs(2));
+    world.settle().await;
+    assert_eq!(world.reported(STREAM).snapshots.len(), 2);
+    for (stream, writer) in writers {
+        assert_eq!(world.restored(stream).await, writer.digest());
+    }
+    let started = started.lock().unwrap();
+    assert_eq!(
+        started.len(),
+        1 + 4,
+        "each snapshot takes one parser, and other jobs none"
+    );
+    let is_killed = |(_, alive): &(u64, Arc<()>)| Arc::strong_count(alive) == 1;
+    assert!(started.iter().all(is_killed));
+    (failed.failure.unwrap(), started.iter().map(|one| one.0).collect())
+}
+
+#[tokio::test]
+async fn a_parser_that_dies_fails_only_its_job_and_the_next_one_gets_all_memory() {
+    let (failure, limits) = failure_of(drop, Duration::from_secs(60)).await;
+    assert!(
+        failure.contains("the process that parses the data has ended"),
+        "{failure}"
+    );
+    assert_eq!(limits, [SMALL_BYTES, SMALL_BYTES, SMALL_BYTES, 13 << 30, SMALL_BYTES]);
+}
+
+#[tokio::test]
+async fn a_parser_that_hangs_fails_only_its_job() {
+    let (failure, limits) = failure_of(saying(Vec::new()), Duration::from_secs(3)).await;
+    assert!(failure.contains("did not answer within 3s"), "{failure}");
+    assert_eq!(limits, [SMALL_BYTES; 5]);
+}
+
+#[tokio::test]
+async fn a_parser_that_lies_fails_only_its_job() {
+    let summary = r#"{"Summary":{"memory_bytes":0,"is_sealed":false,"is_within_turn":false}}"#;
+    // The first snapshot omits the last of the 30 turns.
+    let replayed = [frame("\"Done\"", &[1; 29]), frame(summary, &[])].concat();
+    let written = |keys: u64, bytes: u64| {
+        let written = format!(r#"{{"Written":{{"keys":{keys},"digest":0,"memory_bytes":{bytes}}}}}"#);
+        [replayed.clone(), frame("\"Piece\"", b"REDIS"), frame(&written, &[])].concat()
+    };
+    let lies = [
+        ("a long answer", vec![0xff; 8]),
+        ("no JSON", frame("{", &[])),
+        ("another answer", frame("\"More\"", &[])),
+        ("no progress", frame("\"Done\"", &[])),
+        ("more records than it got", frame("\"Done\"", &[1; 30])),
+        ("an empty piece", [replayed.clone(), frame("\"Piece\"", &[])].concat()),
+        (
+            "short pieces",
+            [replayed.clone(), frame("\"Piece\"", b"R").repeat(2)].concat(),
+        ),
+        ("too many keys", written(u64::MAX, 0)),
+        ("too much memory", written(0, u64::MAX)),
+    ];
+    for (lie, bytes) in lies {
+        let (failure, _) = failure_of(saying(bytes), Duration::from_secs(60)).await;
+        assert!(failure.contains("has sent an invalid answer"), "{lie}: {failure}");
+    }
+    let verdict = frame(r#"{"Unreadable":"no"}"#, &[]);
+    let (failure, _) = failure_of(saying([written(0, 0), verdict].concat()), Duration::from_secs(60)).await;
+    assert!(failure.contains("was written but cannot be loaded"), "{failure}");
+}
+
+#[tokio::test]
+async fn a_parser_cannot_write_a_file_without_end() {
+    let (start, _) = parsers(|mut socket| {
+        let piece = frame("\"Piece\"", &vec![0; PIECE_BYTES]);
+        while socket.write_all(&piece).is_ok() {}
+    });
+    let (mut parser, (to, mut pieces)) = (Parser::new(start, 0, None), tokio::sync::mpsc::channel(1));
+    let counting = async {
+        for _ in 0..(1 << 30) / PIECE_BYTES {
+            pieces.recv().await.unwrap();
+        }
+        assert!(pieces.recv().await.is_none());
+    };
+    let (written, ()) = tokio::join!(parser.write(Vec::new(), to), counting);
+    assert!(matches!(written, Err(ParserError::Invalid)));
+}
+
+#[tokio::test]
+async fn a_parser_that_keeps_answering_slowly_uses_up_the_time_of_its_job() {
+    let (ours, mut theirs) = UnixStream::pair().unwrap();
+    let (timeout, left) = (Duration::from_secs(60), Duration::from_millis(50));
+    let mut peer = Peer::new(ours, Some(Patience { timeout, left })).unwrap();
+    std::thread::spawn(move || {
+        while theirs.write_all(&frame("\"More\"", &[])).is_ok() {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    });
+    for _ in 0..1000 {
+        if let Err(error) = peer.receive(0).await {
+            return assert!(matches!(error, ParserError::Overdue), "{error}");
+        }
+    }
+    panic!("the job has no deadline");
+}
+
+#[test]
+fn a_text_of_a_parser_is_one_short_line() {
+    let answer = format!(r#"{{"Unreadable":"a\n\u001b{}"}}"#, "b".repeat(3000));
+    let Ok(Answer::Unreadable(reason)) = serde_json::from_str(&answer) else {
+        panic!("{answer} is valid");
+    };
+    assert_eq!(reason.to_string(), format!("a{}", "b".repeat(999)));
+}
+
+#[test]
+fn only_the_inside_of_a_parser_names_what_parses() {
+    let mut paths = vec![std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
+    while let Some(path) = paths.pop() {
+        if path.ends_with("tests") || path.ends_with("parser/inside.rs") {
+            continue;
+        }
+        if let Ok(entries) = path.read_dir() {
+            paths.extend(entries.map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        let text = std::fs::read_to_string(&path).unwrap().replace("rdb::Subset", "");
+        let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
+        let mut words = code.flat_map(|line| line.split(|char: char| !char.is_alphanumeric() && char != '_'));
+        let parses = words.any(|word| ["Image", "Effects"].contains(&word)) || text.contains("rdb::");
+        assert!(!parses, "{}", path.display());
+    }
+}
