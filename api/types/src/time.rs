@@ -9,7 +9,7 @@ use std::time::Duration;
 ///
 /// Leases rely on this clock because it keeps running while the machine is suspended; `std::time::Instant` stops. Readings of two machines
 /// cannot be compared.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct BootTime(u64);
 
 impl BootTime {

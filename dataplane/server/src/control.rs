@@ -56,10 +56,9 @@ pub use self::desired_file::{DesiredFile, DesiredFileError};
 use self::fetch::Source;
 pub use self::modules::Modules;
 use self::modules::{ModuleId, Needed};
-use self::plugins::PendingModules;
 use self::renewal::Renewal;
 use self::usage::Usage;
-use crate::layout::{ClusterLayout, ClusterName, Scope};
+use crate::layout::Scope;
 use crate::metrics::{self, MeasuredControl};
 use crate::node::DataNode;
 use crate::task::Task;
@@ -67,6 +66,9 @@ use crate::task::Task;
 /// Pause before refused parts are retried. Doubles after each attempt without success.
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
+
+/// Pause before clusters are applied again after news of their plugins. Limits the work that a tenant can cause.
+const PLUGIN_NEWS_PAUSE: Duration = Duration::from_millis(100);
 
 /// Properties that a node sends to the control plane.
 #[derive(Debug, Clone)]
@@ -155,7 +157,7 @@ struct Applied {
     /// Generation of the state. 0 if none was applied.
     generation: u64,
     refused: Vec<Refused>,
-    /// Whether modules of plugins are still to be compiled.
+    /// Whether tenants still compile modules of plugins.
     is_compiling: bool,
 }
 
@@ -166,7 +168,8 @@ struct Incomplete {
     may_retry: bool,
     /// Parts that the next attempt has to include.
     scope: Scope,
-    pending: PendingModules,
+    /// Modules that must be fetched from the control plane, because they are not on disk or unreadable.
+    missing: BTreeSet<ModuleId>,
 }
 
 /// Result of receiving a desired state.
@@ -310,9 +313,16 @@ impl Control {
     /// Applies the newest desired state, and retries refused parts. Never returns.
     async fn apply_all(&self, node: &DataNode) -> Infallible {
         let (mut wanted, mut source) = (self.received.wanted.subscribe(), self.source.subscribe());
+        if let Some(modules) = &self.modules {
+            node.set_module_reader(modules.reader());
+        }
+        let (changed_plugins, mut plugin_news) =
+            (&node.plugin_service.changed, node.plugin_service.changed.subscribe());
         let mut retry_after = RETRY_AFTER_MIN;
         let (mut fetched, mut scope) = (BTreeSet::new(), Scope::default());
         loop {
+            let changed = changed_plugins.send_replace(BTreeSet::new());
+            scope.add(Scope::of(changed, []));
             let newest = wanted.borrow_and_update().as_ref().map(|desired| {
                 scope.add(std::mem::replace(&mut self.received.unapplied(), Scope::of([], [])));
                 let changes = self.received.user_changes.load(Ordering::Relaxed);
@@ -322,21 +332,9 @@ impl Control {
             if let Some((part, modules, changes)) = newest {
                 incomplete = Box::pin(self.apply(node, part, &scope, modules, changes)).await;
             }
-            let Incomplete { may_retry, pending, .. } = incomplete;
+            let Incomplete { may_retry, missing, .. } = incomplete;
             scope = incomplete.scope;
             source.mark_unchanged();
-            let PendingModules {
-                uncompiled, missing, ..
-            } = pending;
-            if !uncompiled.is_empty() {
-                // Don't delay a newer state, nor the modules of other tenants that are not here yet.
-                tokio::select! {
-                    () = self.compile(node, &uncompiled) => {}
-                    never = Box::pin(self.fetch(&missing).then(|_| std::future::pending())) => return never,
-                    _ = wanted.changed() => {}
-                }
-                continue;
-            }
             if !missing.is_empty() {
                 // Don't delay a newer state. If the same modules are missing again right after they were fetched, the disk loses them,
                 // so don't retry at once.
@@ -350,6 +348,11 @@ impl Control {
             }
             tokio::select! {
                 _ = source.changed(), if !missing.is_empty() => {}
+                () = plugin_news.wait_for(|clusters| !clusters.is_empty()).map(drop) => {
+                    // Has the plugins that run now reported.
+                    self.applied.send_modify(|_| ());
+                    let _ = tokio::time::timeout(PLUGIN_NEWS_PAUSE, wanted.changed()).await;
+                }
                 changed = wanted.changed() => {
                     if changed.is_err() {
                         return std::future::pending().await;
@@ -379,22 +382,27 @@ impl Control {
         self.crashes.turn_off(&mut layout);
         let whole = refused.iter().filter(|refused| refused.plugin.is_none());
         let unchanged: BTreeSet<_> = whole.map(|refused| refused.cluster.clone()).collect();
-        let pending = self.add_modules(node, &mut layout, modules, &mut refused).await;
-        let lacks_module = |cluster: &&ClusterLayout| cluster.plugins.iter().any(|plugin| plugin.module.is_none());
-        let waiting = Vec::from_iter(layout.clusters.iter().filter(lacks_module).map(ClusterName::of));
+        let missing = self.find_modules(&mut layout, &mut refused).await;
         let configured = || _ = self.configured.send_replace(changes);
         let incomplete = node.apply_part(layout, scope, &unchanged, configured).await;
-        let may_retry = !incomplete.is_empty() || !pending.missing.is_empty() || pending.lacks_memory;
+        self.remove_modules(node, modules).await;
+        let plugins = node.attached_plugins();
+        // In this order, so that a plugin that is refused in between is not missed by both.
+        let is_compiling = plugins.iter().any(|plugin| plugin.is_compiling());
+        let by_tenants = Vec::from_iter(plugins.iter().filter_map(|plugin| plugin.refusal()));
+        // Only another attempt notices that the cluster of such a plugin has become dormant.
+        let may_retry = !incomplete.is_empty() || !missing.is_empty() || is_compiling || !by_tenants.is_empty();
         refused.extend(incomplete);
-        let mut scope = Scope::of(refused.iter().map(|refused| refused.cluster.clone()).chain(waiting), []);
+        let mut scope = Scope::of(refused.iter().map(|refused| refused.cluster.clone()), []);
         // A refusal without a cluster is one of stable addresses.
         scope
             .routes
             .take_if(|_| refused.iter().any(|refused| refused.cluster.name.is_empty()));
+        refused.extend(by_tenants);
         let applied = Applied {
             generation,
             refused,
-            is_compiling: !pending.uncompiled.is_empty(),
+            is_compiling,
         };
         self.applied.send_if_modified(|before| {
             let is_other = *before != applied;
@@ -407,7 +415,7 @@ impl Control {
         Incomplete {
             may_retry,
             scope,
-            pending,
+            missing,
         }
     }
 

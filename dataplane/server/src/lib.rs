@@ -40,8 +40,10 @@ pub use layout::{
 };
 pub use metrics::Measurer;
 pub use node::{DataNode, DataNodeOptions, LogFactory, LogFactoryError, StartError};
-pub use plugins::PluginReport;
+pub use plugins::{ModuleReader, PluginReport};
 pub use tenure_ownership::Standing;
 pub use tenure_tenant::messages::{Loading, LogLine, PluginStats, Refused, ReplicaReport};
-pub use tenure_tenant::process::{CrashFile, Reading, Snapshot, Snapshots, SnapshotsError, TooLarge};
+pub use tenure_tenant::process::{
+    CrashFile, PluginHostFactory, Reading, Snapshot, Snapshots, SnapshotsError, TooLarge,
+};
 pub use tenure_tenant::{VOCABULARY, waits};

@@ -20,7 +20,6 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
@@ -32,8 +31,10 @@ use tenure_scripts::Compiler;
 use tenure_tenant::forwarded::ForwarderId;
 use tenure_tenant::messages::{Figures, LogLine, ReplicaReport};
 use tenure_tenant::observe::observe_all;
-use tenure_tenant::process::{Account, Clocks, DEMOTE_AFTER, Heaps, Ids, Pools, Process, Settings, Snapshots};
-use tenure_types::{Clock, FailedCheck, LeaseLength, NodeId, StreamId, TenantId};
+use tenure_tenant::process::{
+    Clocks, DEMOTE_AFTER, Heaps, Ids, PluginHostFactory, Pools, Process, Settings, Snapshots,
+};
+use tenure_types::{Clock, FailedCheck, LeaseLength, NodeId, StreamId};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
 
@@ -42,7 +43,7 @@ use self::service::Service;
 use crate::entrances::Entrances;
 use crate::gateway::{Gateway, Origin};
 use crate::metrics::{self, Measurer};
-use crate::plugins::{Attached, PluginReport};
+use crate::plugins::{Attached, ModuleReader, PluginReport, PluginService};
 use crate::probe::{Path, Probes};
 use crate::reports::Reports;
 use crate::task::Task;
@@ -136,10 +137,9 @@ pub enum StartError {
 pub struct DataNode {
     pub(crate) tenants: Arc<Tenants>,
     hosted: Arc<Mutex<Inventory>>,
-    /// Plugins that run on the node.
+    /// Plugins of the hosted clusters, also those that don't run.
     plugins: watch::Sender<Vec<Arc<Attached>>>,
-    /// Id for the next plugin that is attached.
-    plugin_ids: AtomicU64,
+    pub(crate) plugin_service: Arc<PluginService>,
     /// Closed after a stop, when all workers have ended.
     workers_alive: mpsc::Receiver<Infallible>,
     removal_timeout: Duration,
@@ -166,6 +166,7 @@ impl DataNode {
         log: LogFactory,
         snapshots: Option<Arc<dyn Snapshots>>,
         compiler: Arc<dyn Compiler>,
+        plugin_host: PluginHostFactory,
     ) -> Result<Self, StartError> {
         let (for_data, for_leases) = (Service::start("log")?, Service::start("leases")?);
         let for_clients = Service::start_parallel("gateway", gateway_threads())?;
@@ -183,6 +184,7 @@ impl DataNode {
             log: log(for_data.runtime(), for_leases.runtime()).map_err(StartError::Log)?,
             snapshots,
             compiler,
+            plugin_host,
             supervisor: for_leases.runtime().clone(),
             pools: Pools::new(options.connections_max, options.clients_memory_bytes_max),
             heaps: Heaps::default(),
@@ -221,7 +223,7 @@ impl DataNode {
             tenants,
             hosted,
             plugins: watch::Sender::default(),
-            plugin_ids: AtomicU64::default(),
+            plugin_service: Arc::default(),
             workers_alive,
             removal_timeout: REMOVAL_TIMEOUT,
             gateway,
@@ -265,9 +267,9 @@ impl DataNode {
         self.probes.failed()
     }
 
-    /// Returns the account of a tenant in the pool of memory for connections, scripts and plugins.
-    pub(crate) fn memory_of(&self, tenant: TenantId) -> Account {
-        Account::of(&self.tenants.process.pools.memory_bytes, tenant)
+    /// Sets the source of the modules that tenants ask for. Only the first call counts. A [`Control`](crate::Control) does this by itself.
+    pub fn set_module_reader(&self, reader: ModuleReader) {
+        self.plugin_service.reader.get_or_init(|| reader);
     }
 
     /// Returns the reports of its replicas, by stream. Replicas are included until their removal is complete, or their worker is stuck.
@@ -330,7 +332,7 @@ impl DataNode {
         reported(&self.plugins.borrow(), &self.tenants)
     }
 
-    /// Returns the same plugins, with their state.
+    /// Returns the plugins of the hosted clusters, also those that don't run.
     pub(crate) fn attached_plugins(&self) -> Vec<Arc<Attached>> {
         self.plugins.borrow().clone()
     }
@@ -404,5 +406,6 @@ fn reported(plugins: &[Arc<Attached>], tenants: &Tenants) -> Vec<PluginReport> {
         tenants.count(Figures::Plugins);
     }
     let now = tenants.process.clock.boot();
-    plugins.iter().map(|plugin| plugin.report(now)).collect()
+    let in_use = plugins.iter().filter(|plugin| plugin.is_in_use(plugins));
+    in_use.map(|plugin| plugin.report(now)).collect()
 }

@@ -4,11 +4,9 @@
 mod users;
 
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_engine::Slots;
-use tenure_plugin_abi::Module;
 use tenure_types::{
     Address, ClusterMode, ClusterSpec, ClusterSpecError, Epoch, NodeId, StreamId, TenantId, TenantSpec,
 };
@@ -82,8 +80,8 @@ impl Resharding {
     }
 }
 
-/// Plugin that is attached to a cluster. Two are equal if their modules have the same hash, whoever compiled them.
-#[derive(Debug, Clone)]
+/// Plugin that is attached to a cluster.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct PluginLayout {
     /// Name, unique within the tenant.
     pub name: String,
@@ -91,18 +89,9 @@ pub struct PluginLayout {
     pub version: String,
     /// SHA-256 of the module.
     pub sha256: [u8; 32],
-    /// Compiled module. `None` if it isn't available on this node yet. The commands of the plugin then return an error.
-    pub module: Option<Arc<dyn Module>>,
+    /// Whether the file of the module is on this node, so that the tenant can read it.
+    pub is_stored: bool,
 }
-
-impl PartialEq for PluginLayout {
-    fn eq(&self, other: &Self) -> bool {
-        let is = |layout: &Self| (layout.sha256, layout.module.is_some());
-        is(self) == is(other) && self.name == other.name && self.version == other.version
-    }
-}
-
-impl Eq for PluginLayout {}
 
 /// TLS certificate of a cluster, as PEM.
 #[derive(Clone, PartialEq, Eq)]

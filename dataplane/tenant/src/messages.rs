@@ -1,6 +1,6 @@
 //! Messages between a node and a tenant: [`Order`] and [`Offer`] one way, [`Notice`] and [`MeasuredWorker`] the other.
-//! Guarantees that they are plain data, which could cross a socket between two processes. The only other things in them are a socket, a
-//! compiled module, and a [`Reply`]. Leaves to [`crate::Tenant`] what a tenant does with them.
+//! Guarantees that they are plain data, which could cross a socket between two processes. The only other things in them are a socket
+//! and a [`Reply`]. Leaves to [`crate::Tenant`] what a tenant does with them.
 //!
 //! ```text
 //!   node                                              tenant
@@ -9,6 +9,7 @@
 //!   Observed                           ──▶    ◀──     Watch, PollWithin                  owners of streams
 //!   Count, Loads                       ──▶    ◀──     Load, Usage, Plugin, PluginLog     figures
 //!   Platform, UsersLease               ──▶    ◀──     TakeRoom, FreeRoom, ChangeUsers
+//!                                             ◀──     ReadModule, Compiled               modules of plugins
 //! ```
 
 mod durations;
@@ -37,7 +38,7 @@ pub use self::measured::{
     CommandTotals, Counters, Invalidations, Measured, MeasuredTracking, MeasuredWorker, Reason, Tallies,
 };
 pub use self::platform::Platform;
-pub use self::plugin::{AttachedPlugin, LogLine, PluginId, PluginState, PluginStats};
+pub use self::plugin::{AttachedPlugin, Compiled, LogLine, PluginId, PluginState, PluginStats};
 pub use self::report::{Loading, Refused, ReplicaReport};
 use crate::forwarded::{Forwarded, Header};
 use crate::layout::ClusterLayout;
@@ -105,6 +106,10 @@ pub enum Notice {
     Load(TenantLoad),
     /// Usage since the last such notice. Also sent when the tenant ends.
     Usage(Vec<(StreamId, Amounts)>),
+    /// Requests the module of a plugin. `None` if the node can't read it now, or still reads another one for the tenant.
+    ReadModule(PluginId, Reply<Option<Vec<u8>>>),
+    /// Result of compiling a plugin. After a success, every further request finds the plugin.
+    Compiled(PluginId, Compiled),
     /// State of a plugin. Also sent when the tenant drops the plugin.
     Plugin(PluginId, PluginState),
     /// Line in the log of a plugin.
@@ -127,7 +132,7 @@ pub enum Figures {
 pub struct Cluster {
     /// Layout without its plugins: connections keep it for longer than a plugin is attached.
     pub layout: Arc<ClusterLayout>,
-    /// Plugins that are attached.
+    /// Plugins that are attached, after those that they replace. Of the compiled ones with a name, and of the policies, the last one counts.
     pub plugins: Vec<AttachedPlugin>,
 }
 

@@ -7,7 +7,7 @@
 //! Leaves to [`tenure_plugin_abi::Module`]: WebAssembly and its limits. Leaves to the turn: leases, held replies, credit.
 //!
 //! ```text
-//!   Order::Configure ───────▶ Attached (one for the tenant: faults, tally)
+//!   Order::Configure ───────▶ Attached (one for the tenant: faults, tally) ◀── Modules (compiles)
 //!                                ▼
 //!   name ──▶ Plugins (one for each worker) ──▶ PluginCommand ──▶ Turn::run_plugin ──▶ Instance::call(CallHost)
 //!                                                                   ▲ image ──────────┘ native commands, reply
@@ -17,6 +17,7 @@ mod attached;
 mod call_host;
 mod command;
 mod evictor;
+mod modules;
 mod natives;
 mod recorded_reply;
 mod running;
@@ -31,8 +32,9 @@ pub(crate) use attached::Attached;
 pub(crate) use call_host::{CallHost, CallOptions, EFFECTS_BYTES_MAX};
 pub(crate) use command::PluginCommand;
 pub(crate) use evictor::Evictor;
+pub(crate) use modules::Modules;
 pub(crate) use natives::Natives;
-pub(crate) use running::{FoundPlugin, Plugins, Running};
+pub(crate) use running::{FoundPlugin, Need, Plugins, Running};
 
 use crate::access::Denial;
 
@@ -52,7 +54,7 @@ pub(crate) enum PluginError {
     },
     /// The plugin had too many faults.
     #[error("PLUGIN plugin {name} is quarantined on this node for another {seconds} s: {fault}")]
-    Quarantined { name: String, seconds: u64, fault: Fault },
+    Quarantined { name: String, seconds: u64, fault: String },
     /// The tenant may not run plugins.
     #[error("NOPERM Plugins are turned off for this tenant. Ask the operator of the platform")]
     Off,

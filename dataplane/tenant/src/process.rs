@@ -19,6 +19,10 @@ pub use crate::heap::Heaps;
 pub use crate::snapshots::{Reading, Snapshot, Snapshots, SnapshotsError, TooLarge};
 pub use crate::watchdog::DEMOTE_AFTER;
 
+/// Starts the runtime of one tenant's plugins, or returns the reason why it can't. Not called before the tenant has a plugin, nor after a
+/// success.
+pub type PluginHostFactory = Arc<dyn Fn() -> Result<Arc<dyn tenure_plugin_abi::Compiler>, String> + Send + Sync>;
+
 /// Services and resources of a process.
 pub struct Process {
     /// Settings of the node.
@@ -31,6 +35,8 @@ pub struct Process {
     pub snapshots: Option<Arc<dyn Snapshots>>,
     /// Compiler of scripts.
     pub compiler: Arc<dyn Compiler>,
+    /// Source of the compiler of plugins.
+    pub plugin_host: PluginHostFactory,
     /// Runtime whose threads have the normal priority. Restarts workers.
     pub supervisor: Handle,
     /// Connections and memory that no tenant may take all of.

@@ -157,6 +157,8 @@ pub(crate) struct Replica {
     topology: Rc<Topology>,
     /// Plugins that are attached to the cluster.
     plugins: Rc<Plugins>,
+    /// Their revision at the last turn.
+    plugins_revision: Cell<u64>,
     state: RefCell<State>,
     /// State machine, changed by [`Replica::advance`]. Not a part of `state`, because a turn reads it while it borrows `state`.
     life: Cell<Life>,
@@ -213,6 +215,7 @@ impl Replica {
             services: parts.services,
             topology: parts.topology,
             plugins: parts.plugins,
+            plugins_revision: Cell::new(0),
             exports: Exports::default(),
             sampling_client: Cell::new(None),
             owner_change: OwnerChange::default(),
@@ -311,6 +314,10 @@ impl Replica {
     /// Starts a turn: reads the clocks, and determines which commands may be executed. Must be called after the requests of the turn
     /// were read from the socket.
     pub(crate) fn begin_turn(&self) -> Turn<'_> {
+        let revision = self.plugins.refresh();
+        if self.plugins_revision.replace(revision) != revision {
+            self.apply_policy(&mut self.state.borrow_mut());
+        }
         Turn::begin(self)
     }
 
@@ -452,7 +459,8 @@ impl Replica {
         let spec = self.cluster().spec;
         let quotas = &self.services.budget.quotas;
         quotas.set(self.cluster().tenant_spec, self.clock().boot());
-        let State { image, evictor, .. } = &mut *self.state.borrow_mut();
+        let state = &mut *self.state.borrow_mut();
+        let image = &mut state.image;
         // If keys can be evicted, `maintain` approaches a lower limit. Otherwise writes would fail until enough were evicted.
         let evicts = spec.eviction_policy != EvictionPolicy::NoEviction;
         let current = image.options().memory_bytes_max.filter(|_| evicts).unwrap_or(0);
@@ -461,6 +469,11 @@ impl Replica {
         self.frontend.apply_limits();
         self.growth.apply_limits(&spec);
         self.frontend.clients.wake_awaiting_memory();
+        self.apply_policy(state);
+    }
+
+    /// Applies the attached eviction policy.
+    fn apply_policy(&self, State { image, evictor, .. }: &mut State) {
         let policy = self.plugins.eviction_policy().filter(|_| !self.phase().is_asleep());
         let is_same = match (&*evictor, &policy) {
             (Some(evictor), Some(policy)) => evictor.asks(policy),

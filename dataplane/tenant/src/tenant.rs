@@ -19,8 +19,8 @@ use crate::layout::ClusterName;
 use crate::messages::{
     Cluster, Declined, Figures, Handed, MeasuredWorker, NewReplica, Notice, Notices, Offer, Order, Reply,
 };
-use crate::plugin::Attached;
-use crate::process::Process;
+use crate::plugin::{Attached, Modules};
+use crate::process::{Account, Process};
 use crate::tls::{self, UnusableCertificate};
 use crate::worker::{self, ClusterConfig, Hosted, ORDERS_MAX, Shared, ToHost, Worker, WorkerOrder};
 
@@ -30,6 +30,7 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Tenant on a node. Its replicas stop when this is dropped.
 pub struct Tenant {
     shared: Arc<Shared>,
+    modules: Arc<Modules>,
     stop: watch::Sender<bool>,
     inventory: Mutex<Inventory>,
 }
@@ -73,7 +74,9 @@ pub enum Undelivered {
 impl Tenant {
     /// Creates a tenant without replicas, and so without threads.
     pub fn new(id: TenantId, process: Arc<Process>, notices: Notices) -> Self {
+        let memory = Account::of(&process.pools.memory_bytes, id);
         Self {
+            modules: Modules::new(Arc::clone(&process.plugin_host), memory),
             shared: Shared::new(id, process, notices),
             stop: watch::Sender::new(false),
             inventory: Mutex::default(),
@@ -92,6 +95,7 @@ impl Tenant {
             Order::Tick => {
                 self.shared.leases.renew(node, clock);
                 self.check_workers();
+                self.modules.resume();
             }
             Order::Renewed(sent, answer) => self.shared.leases.on_answer(sent, answer, clock),
             Order::Observed(news) => self.shared.watchers.deliver(&news),
@@ -230,8 +234,9 @@ impl Tenant {
     ) -> Result<(ClusterName, Arc<ClusterConfig>), Undelivered> {
         let name = ClusterName::of(&layout);
         let before = inventory.clusters.get(&name).and_then(Weak::upgrade);
-        let known = before.as_ref().map_or(&[][..], |before| &before.plugins);
+        let known = before.as_ref().map(|before| &before.plugins[..]);
         let plugins = Attached::all(&layout, plugins, known, &self.shared.node);
+        self.modules.add(&plugins, known.unwrap_or_default());
         let tls = match &before {
             Some(before) if before.layout.has_certificates_of(&layout) => before.tls.clone(),
             Some(_) | None => tls::config_of(&layout)?,

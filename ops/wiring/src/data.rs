@@ -24,6 +24,7 @@ use tenure_identity::Credentials;
 use tenure_log::Log;
 use tenure_log_node::transport::{TcpDial, Timeouts, Traffic, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
+use tenure_plugin_host::PluginHost;
 use tenure_program::atomic_file::make_folder;
 use tenure_program::failure::{DEFECT, Failure, OrHint};
 use tenure_program::machine_clock::MachineClock;
@@ -120,7 +121,14 @@ async fn run_node(
     let command = Box::new(script_compiler::command);
     let compiler = CompilerPool::new(command, memory::unused_bytes, metrics_port.registry());
     let compiler = Arc::new(compiler.or_hint(DEFECT)?);
-    let data_node = DataNode::start(options, Arc::new(MachineClock), log, Some(snapshots), compiler);
+    let data_node = DataNode::start(
+        options,
+        Arc::new(MachineClock),
+        log,
+        Some(snapshots),
+        compiler,
+        Arc::new(plugin_host),
+    );
     let data_node = data_node.map_err(not_started)?;
     register_metrics(&metrics_port, &data_node, &control).or_hint(DEFECT)?;
     let (accepts_clients, heard) = (data_node.accepts_clients(), contact.clone());
@@ -253,6 +261,17 @@ fn not_started(error: StartError) -> Failure {
         StartError::Thread(_) => "check the limits for threads and open files of this machine",
     };
     Failure::new(error, hint)
+}
+
+/// Starts the runtime for the plugins of one tenant.
+fn plugin_host() -> Result<Arc<dyn tenure_plugin_abi::Compiler>, String> {
+    match PluginHost::new(tenure_plugin_host::Options::default()) {
+        Ok(host) => Ok(Arc::new(host)),
+        Err(error) => Err(format!(
+            "{:#}; check the limit for address space: ulimit -v",
+            anyhow!(error)
+        )),
+    }
 }
 
 #[cfg(test)]

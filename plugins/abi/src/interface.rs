@@ -6,7 +6,7 @@ use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
-use tenure_types::{EvictionRound, TenantId};
+use tenure_types::EvictionRound;
 
 use crate::{Manifest, ManifestError, ShapeError};
 
@@ -22,9 +22,9 @@ pub trait Module: Send + Sync + fmt::Debug {
     fn manifest(&self) -> &Manifest;
     /// Memory that the compiled code and its data take, without instances.
     fn memory_bytes(&self) -> usize;
-    /// Creates an instance with its own memory, which takes microseconds. Counts towards the tenant's limit of
-    /// instances.
-    fn instantiate(&self, tenant: TenantId) -> Result<Box<dyn Instance>, Fault>;
+    /// Creates an instance with its own memory, which takes microseconds. Counts towards the limit of instances of
+    /// its compiler, which serves one tenant.
+    fn instantiate(&self) -> Result<Box<dyn Instance>, Fault>;
 }
 
 /// An instance of a plugin, used by one thread. Its memory persists between calls.
@@ -110,7 +110,7 @@ pub enum Piece<'a> {
 }
 
 /// Severity of a line in a plugin's log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[allow(missing_docs, reason = "they are what logs have everywhere")]
 pub enum LogLevel {
     Debug,

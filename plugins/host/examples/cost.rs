@@ -8,9 +8,6 @@ use std::time::{Duration, Instant};
 use tenure_plugin_abi::{Called, Compiler, Fetched, Host, Module, Piece, Unfit};
 use tenure_plugin_examples::{faulty, ratelimit};
 use tenure_plugin_host::{Options, PluginHost};
-use tenure_types::TenantId;
-
-const TENANT: TenantId = TenantId::new(1);
 
 /// Host without data, whose functions do nothing.
 struct Idle;
@@ -75,7 +72,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for path in std::env::args().skip(1) {
         let module = compile(&host, &path, &std::fs::read(&path)?)?;
         let begun = Instant::now();
-        let mut instance = module.instantiate(TENANT)?;
+        let mut instance = module.instantiate()?;
         println!(
             "started in {:?}, {} bytes of memory",
             begun.elapsed(),
@@ -91,13 +88,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 
     per_call("instance made and dropped", 10_000, || {
-        black_box(ratelimit.instantiate(TENANT).is_ok());
+        black_box(ratelimit.instantiate().is_ok());
     });
-    let mut instance = faulty.instantiate(TENANT)?;
+    let mut instance = faulty.instantiate()?;
     per_call("call that replies with nil", 1_000_000, || {
         black_box(instance.call(10, Box::new(Idle)).1.is_ok());
     });
-    let mut instance = ratelimit.instantiate(TENANT)?;
+    let mut instance = ratelimit.instantiate()?;
     per_call("RATELIMIT.TAKE without data", 1_000_000, || {
         black_box(instance.call(0, Box::new(Idle)).1.is_ok());
     });

@@ -4,12 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use tenure_plugin_abi::{COMMAND_INTERFACE, EVICT_INTERFACE, Fault, Instance, Kind, Manifest, Module, Unfit};
-use tenure_types::TenantId;
 use wasmtime::{ExternType, FuncType, InstancePre, Linker, ValType};
 
 use crate::guest::Guest;
 use crate::inspect::at_most;
-use crate::instance_quota::InstanceQuota;
 use crate::running::Running;
 use crate::ticker::Ticker;
 
@@ -24,14 +22,14 @@ pub(crate) struct Compiled {
     name: Arc<str>,
     instance: InstancePre<Guest>,
     ticker: Arc<Ticker>,
-    quota: Arc<InstanceQuota>,
+    instances_max: u32,
 }
 
 impl Compiled {
     pub(crate) fn new(
         linker: &Linker<Guest>,
         ticker: Arc<Ticker>,
-        quota: Arc<InstanceQuota>,
+        instances_max: u32,
         wasm: &[u8],
         manifest: Manifest,
     ) -> Result<Self, Unfit> {
@@ -44,7 +42,7 @@ impl Compiled {
             manifest,
             instance,
             ticker,
-            quota,
+            instances_max,
         })
     }
 }
@@ -58,11 +56,14 @@ impl Module for Compiled {
         image_bytes(self.instance.module())
     }
 
-    fn instantiate(&self, tenant: TenantId) -> Result<Box<dyn Instance>, Fault> {
-        let permit = self.quota.take(tenant)?;
-        let ticker = Arc::clone(&self.ticker);
-        let running = Running::start(&self.instance, ticker, &self.name, &self.manifest, permit)?;
-        Ok(Box::new(running))
+    fn instantiate(&self) -> Result<Box<dyn Instance>, Fault> {
+        let (ticker, instances_max) = (Arc::clone(&self.ticker), self.instances_max);
+        match Running::start(&self.instance, ticker, &self.name, &self.manifest) {
+            Ok(running) => Ok(Box::new(running)),
+            // The whole pool belongs to one tenant.
+            Err(Fault::NoRoom) => Err(Fault::NoShare { instances_max }),
+            Err(fault) => Err(fault),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! Any bytes are accepted as a module or refused with an explanation. Any call ends with a reply, a refusal or a fault.
 //! Memory, stack, time, host calls and output of a guest are limited.
 //! The data plane provides the data, undoes the writes of failed calls and quarantines plugins. The control plane
-//! checks each module in a separate process before a node compiles it. Machine code is never loaded: each process
+//! checks each module in a separate process before its tenant compiles it. Machine code is never loaded: each process
 //! compiles for itself.
 //!
 //! ```text
@@ -17,7 +17,6 @@ mod guest;
 mod guest_memory;
 mod imports;
 mod inspect;
-mod instance_quota;
 mod memory_limit;
 mod plugin_host;
 mod refusal;

@@ -1,4 +1,4 @@
-//! WebAssembly runtime. A process has one, which all its modules and instances share.
+//! WebAssembly runtime. A tenant has one, which all its modules and instances share.
 //! Disables the WebAssembly features that plugins don't need: threads, several memories, 64-bit memories, and
 //! instructions whose results depend on the machine. Instances come from a pool of fixed size.
 
@@ -7,13 +7,11 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use tenure_plugin_abi::{Compiler, MEMORY_BYTES_MAX, Manifest, Module, Unfit};
-use tenure_types::TenantId;
 use wasmtime::{Config, Engine, InstanceAllocationStrategy, Linker, PoolingAllocationConfig, Strategy};
 
 use crate::compiled::Compiled;
 use crate::imports;
 use crate::inspect::{self, TABLE_ELEMENTS_MAX};
-use crate::instance_quota::InstanceQuota;
 use crate::ticker::Ticker;
 
 /// Maximum native stack of a guest, in bytes. The calling thread needs this much, plus the stack of the host functions.
@@ -26,15 +24,15 @@ const GUARD_BYTES: u64 = 2 << 20;
 /// Options of the plugin host.
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// Maximum number of instances at a time, of all plugins of all clusters on this node. Default 1000. One tenant can
-    /// use up to an eighth of them. Beyond the limits, new instances are refused. Each instance reserves 18 MiB of
+    /// Maximum number of instances at a time, of all plugins of this host. Default 125: the limit of a tenant on a
+    /// node. Beyond it, new instances are refused. Each instance reserves 18 MiB of
     /// address space and uses the memory that it has touched. Since 0.1.
     pub instances_max: NonZeroU32,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        const INSTANCES_MAX: NonZeroU32 = NonZeroU32::MIN.saturating_add(999);
+        const INSTANCES_MAX: NonZeroU32 = NonZeroU32::MIN.saturating_add(124);
         Self {
             instances_max: INSTANCES_MAX,
         }
@@ -52,12 +50,12 @@ pub enum HostError {
     Ticker(#[source] io::Error),
 }
 
-/// Compiles and runs plugins. Each process needs one. Modules and instances keep it alive.
+/// Compiles and runs plugins. Each tenant needs one. Modules and instances keep it alive.
 #[derive(Clone)]
 pub struct PluginHost {
     linker: Arc<Linker<crate::guest::Guest>>,
     ticker: Arc<Ticker>,
-    quota: Arc<InstanceQuota>,
+    instances_max: u32,
 }
 
 impl PluginHost {
@@ -70,7 +68,7 @@ impl PluginHost {
         Ok(Self {
             linker: Arc::new(linker),
             ticker: Arc::new(ticker),
-            quota: Arc::new(InstanceQuota::new(options.instances_max)),
+            instances_max: options.instances_max.get(),
         })
     }
 
@@ -78,8 +76,7 @@ impl PluginHost {
     /// limits, because a tenant can push a module that is expensive on purpose.
     pub fn check(&self, wasm: &[u8]) -> Result<Manifest, Unfit> {
         let compiled = self.compile_module(wasm)?;
-        // The instance belongs to no tenant and is dropped at once.
-        match compiled.instantiate(TenantId::new(0)) {
+        match compiled.instantiate() {
             Ok(_) => Ok(compiled.manifest().clone()),
             Err(fault) => Err(Unfit::DoesNotStart { fault }),
         }
@@ -87,8 +84,8 @@ impl PluginHost {
 
     fn compile_module(&self, wasm: &[u8]) -> Result<Compiled, Unfit> {
         let manifest = inspect::inspect(wasm)?;
-        let (ticker, quota) = (Arc::clone(&self.ticker), Arc::clone(&self.quota));
-        Compiled::new(&self.linker, ticker, quota, wasm, manifest)
+        let ticker = Arc::clone(&self.ticker);
+        Compiled::new(&self.linker, ticker, self.instances_max, wasm, manifest)
     }
 }
 

@@ -11,7 +11,6 @@ use tenure_types::{EvictionRound, PolicyKind};
 use wasmtime::{InstancePre, PoolConcurrencyLimitError, Store, StoreContextMut, Trap, TypedFunc, UpdateDeadline};
 
 use crate::guest::Guest;
-use crate::instance_quota::InstancePermit;
 use crate::ticker::Ticker;
 
 /// Processor time that the start of an instance may take, in milliseconds: start function and `_initialize` together.
@@ -37,8 +36,6 @@ pub(crate) struct Running {
     ticker: Arc<Ticker>,
     call_millis: u32,
     is_broken: bool,
-    /// Dropped after the store, so that the slot in the pool is free before the tenant's permit is.
-    _permit: InstancePermit,
 }
 
 impl Running {
@@ -47,7 +44,6 @@ impl Running {
         ticker: Arc<Ticker>,
         name: &Arc<str>,
         manifest: &Manifest,
-        permit: InstancePermit,
     ) -> Result<Self, Fault> {
         let start_millis = match manifest.kind {
             Kind::Command => START_MILLIS_MAX,
@@ -73,7 +69,6 @@ impl Running {
                 Kind::Evict => manifest.limits.call_millis.min(EVICT_MILLIS_MAX),
             },
             is_broken: false,
-            _permit: permit,
         })
     }
 

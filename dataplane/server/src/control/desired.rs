@@ -265,7 +265,7 @@ fn plugin(wire: &wire::Plugin) -> Result<PluginLayout, Invalid> {
         name: name("a plugin", &wire.name)?,
         version: name("a version", &wire.version)?,
         sha256,
-        module: None,
+        is_stored: false,
     })
 }
 
@@ -448,7 +448,7 @@ mod tests {
                 name: "limits".to_owned(),
                 version: "1.0.0".to_owned(),
                 sha256: [3; 32],
-                module: None,
+                is_stored: false,
             }],
             resharding: None,
             retired: Vec::new(),

@@ -10,6 +10,7 @@ use futures::stream;
 use tenure_log::{Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_ownership::ENGINE_VERSION;
 use tenure_tenant::testing::Peer;
+use tenure_tenant::testing::plugins::{FakeCompiler, host};
 use tenure_types::{Clock, GroupId, StreamId};
 use tenure_wire::control_v1::{Down, Report, Up, down, up};
 use tokio::net::TcpStream;
@@ -28,6 +29,8 @@ struct World {
     folder: tempfile::TempDir,
     log: MemoryLog,
     clock: Arc<ManualClock>,
+    /// Compiler of plugins, for all tenants.
+    compiler: Arc<FakeCompiler>,
 }
 
 impl World {
@@ -37,6 +40,7 @@ impl World {
             folder: tempfile::tempdir().unwrap(),
             log: MemoryLog::new(Arc::clone(&clock) as Arc<dyn Clock>, MemoryOptions::default()),
             clock,
+            compiler: Arc::default(),
         }
     }
 
@@ -47,7 +51,15 @@ impl World {
     fn node_with(&self, options: DataNodeOptions, log: impl Log + Clone + 'static) -> DataNode {
         let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
         let clock = Arc::clone(&self.clock);
-        DataNode::start(options, clock, factory, None, tenure_tenant::testing::compiler()).unwrap()
+        DataNode::start(
+            options,
+            clock,
+            factory,
+            None,
+            tenure_tenant::testing::compiler(),
+            host(self.compiler.clone()),
+        )
+        .unwrap()
     }
 
     fn control(&self) -> Control {

@@ -3,6 +3,7 @@
 //! another version is attached.
 
 use prometheus::Registry;
+use tenure_tenant::messages::PluginStats;
 
 use super::families::{Families, Family, Label, counter, gauge};
 use crate::plugins::PluginReport;
@@ -31,7 +32,7 @@ const FAMILIES: &[Family<PluginReport>] = &[
         "tenure_plugin_faults_total",
         "Calls that ended with a fault of the plugin, by reason.",
         |plugin, to| {
-            for (reason, count) in &plugin.stats.faults {
+            for (reason, count) in PluginStats::REASONS.iter().zip(&plugin.stats.faults) {
                 to.add_with(&[("reason", reason)], *count as f64);
             }
         },

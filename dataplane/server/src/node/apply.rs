@@ -83,7 +83,7 @@ impl DataNode {
             let checked = cluster.check().and_then(|()| before.as_ref().map_or(Ok(()), follows));
             match checked
                 .map_err(HostError::from)
-                .and_then(|()| HostedCluster::of(cluster, before.as_ref(), &self.plugin_ids))
+                .and_then(|()| HostedCluster::of(cluster, before.as_ref(), &self.plugin_service))
             {
                 Ok(cluster) => drop(clusters.insert(name, cluster)),
                 Err(error) => {

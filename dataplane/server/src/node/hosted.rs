@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
 use futures::FutureExt;
@@ -19,7 +18,7 @@ use super::port::{Bound, NodePort};
 use crate::entrances::{Entrance, Entrances};
 use crate::gateway::Gateway;
 use crate::layout::{ClusterLayout, ClusterName, ShardLayout};
-use crate::plugins::Attached;
+use crate::plugins::{Attached, PluginService};
 use crate::task::Task;
 use crate::tenants::{Ended, Tenants};
 
@@ -53,6 +52,8 @@ pub(super) struct HostedCluster {
     pub(super) layout: Arc<ClusterLayout>,
     /// Separate from the layout, because connections keep the layout for longer than a plugin is attached.
     pub(super) plugins: Vec<Arc<Attached>>,
+    /// For each plugin, whether its module was on the node.
+    stored: Vec<bool>,
 }
 
 /// Replica that runs, or is dormant.
@@ -265,18 +266,23 @@ impl Inventory {
         self.ports.clear();
     }
 
-    /// Returns the plugins of all clusters that have a replica here.
+    /// Returns the plugins of all clusters that have a replica here, and notes which of these are dormant.
     pub(super) fn plugins(&self) -> Vec<Arc<Attached>> {
-        let is_hosted = |cluster: &&HostedCluster| {
-            let mut shards = cluster.layout.all_shards();
-            !cluster.plugins.is_empty() && shards.any(|shard| self.replicas.contains_key(&shard.stream))
-        };
-        let all = self
-            .clusters
-            .values()
-            .filter(is_hosted)
-            .flat_map(|cluster| &cluster.plugins);
-        all.filter(|attached| attached.module().is_some()).cloned().collect()
+        let mut all = Vec::new();
+        for cluster in self.clusters.values().filter(|cluster| !cluster.plugins.is_empty()) {
+            let replicas = || {
+                cluster
+                    .layout
+                    .all_shards()
+                    .filter_map(|shard| self.replicas.get(&shard.stream))
+            };
+            if replicas().next().is_some() {
+                let is_dormant = replicas().all(|replica| replica.entrance.running().is_none());
+                cluster.plugins.iter().for_each(|plugin| plugin.set_dormant(is_dormant));
+                all.extend_from_slice(&cluster.plugins);
+            }
+        }
+        all
     }
 }
 
@@ -295,23 +301,28 @@ impl HostedCluster {
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let mut plugins = self.plugins.iter().zip(&other.plugins);
         let same_plugins = self.plugins.len() == other.plugins.len() && plugins.all(|(one, two)| Arc::ptr_eq(one, two));
-        self.layout == other.layout && same_plugins
+        self.layout == other.layout && same_plugins && self.stored == other.stored
     }
 
-    /// Creates a cluster from a valid layout. Fails if its certificate can't be used. `plugin_ids`: the id for the next new plugin.
+    /// Creates a cluster from a valid layout. Fails if its certificate can't be used.
     pub(super) fn of(
         mut layout: ClusterLayout,
         before: Option<&Self>,
-        plugin_ids: &AtomicU64,
+        service: &Arc<PluginService>,
     ) -> Result<Self, HostError> {
         if !before.is_some_and(|before| before.layout.has_certificates_of(&layout)) {
             check_certificate(&layout)?;
         }
         let attached = before.map(|before| before.plugins.as_slice()).unwrap_or_default();
-        let plugins = Attached::all(&layout, attached, plugin_ids);
+        let plugins = Attached::all(&layout, attached, service);
         layout.plugins = Vec::new();
         let layout = Arc::new(layout);
-        Ok(Self { layout, plugins })
+        let stored = plugins.iter().map(|plugin| plugin.is_stored()).collect();
+        Ok(Self {
+            layout,
+            plugins,
+            stored,
+        })
     }
 }
 

@@ -26,6 +26,7 @@ use tenure_ownership::{ENGINE_VERSION, Standing};
 use tenure_scripts::Compiler;
 use tenure_tenant::messages::{Refused, ReplicaReport};
 use tenure_tenant::process::{Reading, Snapshot, Snapshots, SnapshotsError};
+use tenure_tenant::testing::plugins::{self, Known};
 use tenure_tenant::testing::{FaultyLog, Peer, cluster, compiler, request, two_shards};
 use tenure_types::{Clock, Epoch, GroupId, NodeId, StreamId, TenantId, WallTime};
 use tokio::net::TcpStream;
@@ -93,7 +94,17 @@ impl World {
     ) -> DataNode {
         let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
         let clock = Arc::clone(&self.clock);
-        let node = DataNode::start(options, clock, factory, Some(Arc::new(Origins)), compiler).unwrap();
+        let node = DataNode::start(
+            options,
+            clock,
+            factory,
+            Some(Arc::new(Origins)),
+            compiler,
+            plugins::host(Known::get()),
+        )
+        .unwrap();
+        let known = Known::get();
+        node.set_module_reader(Arc::new(move |sha256| known.read(sha256)));
         assert_eq!(apply(&node, clusters).await, []);
         node
     }

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use tenure_tenant::messages::{Amounts, Notice, PluginId};
+use tenure_tenant::messages::{Amounts, Notice, PluginId, Reply};
 use tenure_tenant::observe::{Watcher, Watchers};
 use tenure_types::{StreamId, TenantId, TenantLoad};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use super::renewals::Renewals;
 use crate::plugins::Attached;
@@ -38,6 +38,8 @@ pub(super) struct Inbox {
     pub(super) watcher: Arc<Watcher>,
     services: Arc<Services>,
     known: Mutex<Known>,
+    /// Permit to read a module. One tenant can't occupy more than one thread.
+    reading: Arc<Semaphore>,
     _alive: mpsc::Sender<Infallible>,
 }
 
@@ -75,6 +77,7 @@ impl Inbox {
             watcher: Watcher::new(&services.watchers),
             services,
             known: Mutex::default(),
+            reading: Arc::new(Semaphore::new(1)),
             _alive: alive,
         })
     }
@@ -104,9 +107,23 @@ impl Inbox {
                     .into_iter()
                     .for_each(|(stream, amounts)| *all.entry(stream).or_default() += amounts);
             }
+            Notice::ReadModule(id, reply) => self.read_module(id, reply),
+            Notice::Compiled(id, compiled) => _ = self.plugin(id).map(|plugin| plugin.set_compiled(compiled)),
             Notice::Plugin(id, state) => _ = self.plugin(id).map(|plugin| plugin.set_state(state)),
-            Notice::PluginLog(id, line) => _ = self.plugin(id).map(|plugin| plugin.log.write(line)),
+            Notice::PluginLog(id, line) => _ = self.plugin(id).map(|plugin| plugin.log.write(line.bounded())),
         }
+    }
+
+    fn read_module(&self, id: PluginId, reply: Reply<Option<Vec<u8>>>) {
+        let (Some(plugin), Ok(permit)) = (self.plugin(id), Arc::clone(&self.reading).try_acquire_owned()) else {
+            return drop(reply.send(None));
+        };
+        self.services.runtime.spawn_blocking(move || {
+            let module = plugin.read_module();
+            // First, because the tenant may ask for the next one at once.
+            drop(permit);
+            drop(reply.send(module));
+        });
     }
 
     /// Returns the newest load of the tenant.
@@ -138,4 +155,47 @@ impl Drop for Inbox {
 /// Locks a state that a panic can't leave half changed.
 pub(super) fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_tenant::testing::cluster;
+    use tenure_tenant::testing::plugins::FakePlugin;
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::plugins::PluginService;
+
+    #[tokio::test]
+    async fn a_tenant_reads_only_the_modules_of_its_plugins_and_one_at_a_time() {
+        let (service, disk, mut cluster) = (
+            Arc::<PluginService>::default(),
+            Arc::new(tokio::sync::Mutex::new(())),
+            cluster(),
+        );
+        let slow = Arc::clone(&disk);
+        service
+            .reader
+            .get_or_init(|| Arc::new(move |_| Some(slow.blocking_lock()).map(|_| vec![7])));
+        cluster.plugins = ["own", "other"]
+            .map(|name| FakePlugin::new(name, "1.0.0").layout())
+            .into();
+        let plugins = Attached::all(&cluster, &[], &service);
+        let inbox = Inbox::new(
+            cluster.tenant,
+            Arc::new(Services::new(Handle::current(), 0)),
+            mpsc::channel(1).0,
+        );
+        inbox.expect_news_of(&plugins[..1]);
+        let read = |index: usize| {
+            let (reply, answer) = oneshot::channel();
+            inbox.receive(Notice::ReadModule(plugins[index].id, reply));
+            answer
+        };
+        assert_eq!(read(1).await, Ok(None));
+        let (busy, first) = (disk.lock().await, read(0));
+        assert_eq!(read(0).try_recv(), Ok(None));
+        drop(busy);
+        assert_eq!((first.await, read(0).await), (Ok(Some(vec![7])), Ok(Some(vec![7]))));
+    }
 }

@@ -6,8 +6,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tenure_plugin_abi::Fault;
 use tenure_types::BootTime;
+
+use super::plugin::bounded;
 
 /// Number of faults within [`FAULT_WINDOW`] that cause no quarantine.
 const FAULTS_MAX: usize = 10;
@@ -19,7 +22,7 @@ const QUARANTINE_MIN: Duration = Duration::from_secs(60);
 const QUARANTINE_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// Faults of a plugin, and its quarantine.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Faults {
     /// Times of the latest faults, the oldest first.
     faults: VecDeque<BootTime>,
@@ -27,22 +30,33 @@ pub struct Faults {
     newest: Option<Quarantine>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Quarantine {
     until: BootTime,
     length: Duration,
-    /// Fault that caused it.
-    fault: Fault,
+    /// Text of the fault that caused it.
+    fault: String,
 }
 
 impl Faults {
+    /// Limits the size of faults from a tenant.
+    #[must_use]
+    pub fn bounded(self) -> Self {
+        let faults = self.faults.iter().take(FAULTS_MAX).copied().collect();
+        let newest = self.newest.map(|newest| Quarantine {
+            fault: bounded(&newest.fault),
+            ..newest
+        });
+        Self { faults, newest }
+    }
+
     /// Returns the end of the latest quarantine.
     pub(crate) fn quarantined_until(&self) -> Option<BootTime> {
         Some(self.newest.as_ref()?.until)
     }
 
     /// Returns the rest of the quarantine, and its cause. `None` if the plugin may run.
-    pub(crate) fn quarantine(&self, now: BootTime) -> Option<(Duration, Fault)> {
+    pub(crate) fn quarantine(&self, now: BootTime) -> Option<(Duration, String)> {
         let newest = self.newest.as_ref().filter(|newest| now < newest.until)?;
         Some((newest.until.elapsed_since(now), newest.fault.clone()))
     }
@@ -78,6 +92,7 @@ impl Faults {
             // The text of a panic can contain data, which other clients and viewers must not read.
             "tenure plugin logs shows where".clone_into(text);
         }
+        let fault = fault.to_string();
         self.newest = Some(Quarantine { until, length, fault });
         Some(length)
     }
@@ -127,7 +142,10 @@ mod tests {
             assert_eq!(faults.note(at(number), &FAULT), None);
         }
         assert_eq!(faults.note(at(10), &FAULT), Some(QUARANTINE_MIN));
-        assert_eq!(faults.quarantine(at(30)), Some((Duration::from_secs(40), FAULT)));
+        assert_eq!(
+            faults.quarantine(at(30)),
+            Some((Duration::from_secs(40), FAULT.to_string()))
+        );
         let description = faults.description(at(69)).unwrap();
         assert!(
             description.ends_with("the last fault: used up its stack"),
@@ -143,6 +161,15 @@ mod tests {
             faults.note(at(1), &Fault::Panic { text: text.clone() });
         }
         assert!(!faults.description(at(2)).unwrap().contains(&text));
+    }
+
+    #[test]
+    fn faults_from_a_tenant_are_limited_in_size() {
+        let (until, length, fault) = (at(9), Duration::MAX, "é\n".repeat(9999));
+        let (faults, newest) = (vec![at(1); 9999].into(), Some(Quarantine { until, length, fault }));
+        let kept = Faults { faults, newest }.bounded();
+        let text = kept.description(at(2)).unwrap();
+        assert!(kept.faults.capacity() < 100 && text.len() < 2000 && !text.contains('\n'));
     }
 
     #[test]

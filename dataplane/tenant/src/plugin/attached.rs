@@ -2,17 +2,26 @@
 //! Guarantees that the node has its last state when it is dropped, so that sleep ends no quarantine and resets no counter.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use tenure_plugin_abi::{Fault, Instance, Module};
 use tenure_types::{BootTime, TenantCode};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
 
+use super::modules::{Code, lock};
 use super::tally::Tally;
 use crate::crash::Inside;
 use crate::layout::{ClusterLayout, ClusterName, PluginLayout};
-use crate::messages::{AttachedPlugin, Faults, LogLine, Notice, PluginId, PluginState};
+use crate::messages::{AttachedPlugin, Compiled, Faults, LogLine, Notice, PluginId, PluginState};
 use crate::node::Node;
+
+/// Time in which requests wait for a module that the node doesn't have. Below the timeouts of common client libraries.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Time in which requests wait for a module that the node has. As long as a reply may wait for the log.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Plugin that is attached to a cluster.
 #[derive(Debug)]
@@ -26,43 +35,118 @@ pub(crate) struct Attached {
     quarantined_until: AtomicU64,
     /// Whether the tenant may run plugins.
     is_on: AtomicBool,
+    /// Whether the cluster had it when it started in this tenant. Clients may then rely on it before it is compiled.
+    pub(super) is_from_start: bool,
+    pub(super) may_evict: bool,
+    code: OnceLock<Arc<Code>>,
+    progress: Mutex<Progress>,
     node: Arc<Node>,
 }
 
+/// Progress towards the code of a plugin.
+#[derive(Debug)]
+struct Progress {
+    /// Whether the node has the module. Newer than the layout.
+    is_stored: bool,
+    /// Time of the last change of `is_stored`.
+    since: Instant,
+    /// Result that the node was told.
+    told: Option<Compiled>,
+}
+
 impl Attached {
-    /// Returns the plugins of a cluster. Those in `before` are kept.
+    /// Returns the plugins of a cluster. Those in `before` are kept. `None`: the cluster starts.
     pub(crate) fn all(
         cluster: &ClusterLayout,
         plugins: Vec<AttachedPlugin>,
-        before: &[Arc<Self>],
+        before: Option<&[Arc<Self>]>,
         node: &Arc<Node>,
     ) -> Vec<Arc<Self>> {
-        let new = |AttachedPlugin {
-                       id,
-                       layout,
-                       state,
-                       is_on,
-                   }| Self {
-            id,
+        let new = |plugin: AttachedPlugin| Self {
+            id: plugin.id,
             cluster: ClusterName::of(cluster),
-            layout,
-            tally: Tally::after(&state.stats),
-            quarantined_until: state.faults.quarantined_until().map_or(0, BootTime::as_nanos).into(),
-            faults: state.faults.into(),
-            is_on: is_on.into(),
+            tally: Tally::after(&plugin.state.stats),
+            quarantined_until: plugin
+                .state
+                .faults
+                .quarantined_until()
+                .map_or(0, BootTime::as_nanos)
+                .into(),
+            faults: plugin.state.faults.into(),
+            is_on: plugin.is_on.into(),
+            is_from_start: before.is_none(),
+            may_evict: plugin.may_evict,
+            code: OnceLock::new(),
+            progress: Mutex::new(Progress {
+                is_stored: plugin.layout.is_stored,
+                since: Instant::now(),
+                told: None,
+            }),
+            layout: plugin.layout,
             node: Arc::clone(node),
         };
         let attach = |plugin: AttachedPlugin| {
-            let same = before.iter().find(|attached| attached.id == plugin.id).cloned();
-            let same = same.inspect(|same| same.is_on.store(plugin.is_on, Ordering::Relaxed));
+            let same = before.into_iter().flatten().find(|attached| attached.id == plugin.id);
+            let same = same.inspect(|same| same.update(&plugin)).cloned();
             same.unwrap_or_else(|| Arc::new(new(plugin)))
         };
         plugins.into_iter().map(attach).collect()
     }
 
+    fn update(&self, plugin: &AttachedPlugin) {
+        self.is_on.store(plugin.is_on, Ordering::Relaxed);
+        let mut progress = lock(&self.progress);
+        if progress.is_stored != plugin.layout.is_stored {
+            (progress.is_stored, progress.since) = (plugin.layout.is_stored, Instant::now());
+        }
+    }
+
     /// Returns the compiled module. `None` if the plugin isn't ready on this node.
     pub(crate) fn module(&self) -> Option<&Arc<dyn Module>> {
-        self.layout.module.as_ref()
+        let (module, _) = self.code.get()?.as_ref().as_ref().ok()?;
+        let manifest = module.manifest();
+        (manifest.name == self.layout.name && manifest.version == self.layout.version).then_some(module)
+    }
+
+    /// Whether requests wait for the plugin, on a worker that doesn't run it yet.
+    pub(super) fn is_awaited(&self) -> bool {
+        let progress = lock(&self.progress);
+        match progress.told {
+            Some(Compiled::Commands | Compiled::Policy) => true,
+            Some(Compiled::NoMemory { .. } | Compiled::Refused(_)) => false,
+            None if progress.is_stored => progress.since.elapsed() < COMPILE_TIMEOUT,
+            None => progress.since.elapsed() < FETCH_TIMEOUT,
+        }
+    }
+
+    /// Whether an attempt to compile it can succeed, if the tenant has this much memory left.
+    pub(super) fn can_compile(&self, free_bytes: usize) -> bool {
+        let progress = lock(&self.progress);
+        progress.is_stored && !matches!(progress.told, Some(Compiled::NoMemory { bytes }) if bytes > free_bytes)
+    }
+
+    pub(super) fn request_module(&self) -> oneshot::Receiver<Option<Vec<u8>>> {
+        let (reply, answer) = oneshot::channel();
+        self.node.tell(Notice::ReadModule(self.id, reply));
+        answer
+    }
+
+    /// Sets the code, which workers take at their next turn, and then tells the node.
+    pub(crate) fn set_code(&self, code: Arc<Code>) {
+        let code = self.code.get_or_init(|| code);
+        self.tell_compiled(match code.as_ref().as_ref().map(|(module, _)| module.manifest()) {
+            Err(reason) => Compiled::Refused(reason.clone()),
+            Ok(other) if self.module().is_none() => {
+                Compiled::Refused(format!("its module belongs to {} {}", other.name, other.version))
+            }
+            Ok(manifest) if manifest.policy.is_some() => Compiled::Policy,
+            Ok(_) => Compiled::Commands,
+        });
+    }
+
+    pub(super) fn tell_compiled(&self, compiled: Compiled) {
+        lock(&self.progress).told = Some(compiled.clone());
+        self.node.tell(Notice::Compiled(self.id, compiled));
     }
 
     /// Whether the tenant may run plugins.
@@ -75,13 +159,13 @@ impl Attached {
     pub(super) fn enter(&self, existing: Option<Box<dyn Instance>>) -> Result<(Box<dyn Instance>, Inside), Fault> {
         let inside = Inside::enter(self.cluster.tenant, TenantCode::Plugins);
         let module = self.module().filter(|_| self.is_on()).ok_or(Fault::NoRoom)?;
-        let instance = existing.map_or_else(|| module.instantiate(self.cluster.tenant), Ok)?;
+        let instance = existing.map_or_else(|| module.instantiate(), Ok)?;
         Ok((instance, inside))
     }
 
     /// Returns the rest of the quarantine, and its cause. `None` if the plugin may run.
     #[inline]
-    pub(super) fn quarantine(&self, now: BootTime) -> Option<(Duration, Fault)> {
+    pub(super) fn quarantine(&self, now: BootTime) -> Option<(Duration, String)> {
         if now.as_nanos() >= self.quarantined_until.load(Ordering::Relaxed) {
             return None;
         }
@@ -110,8 +194,7 @@ impl Attached {
     }
 
     fn faults(&self) -> MutexGuard<'_, Faults> {
-        // No change can panic half-way.
-        self.faults.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.faults)
     }
 }
 

@@ -4,17 +4,15 @@
 //! [`Replica::apply_limits`](crate::replica::Replica::apply_limits). An unchanged plugin keeps its instance.
 //!
 //! Each plugin has one instance, since the calls of a worker run one after the other. It is created at the first call:
-//! a node has a limited number of instances, and most plugins are called on few workers.
+//! a tenant has a limited number of instances, and most plugins are called on few workers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tenure_plugin_abi::{Failure, Fault, Instance};
 use tenure_types::{BootTime, EvictionRound, PolicyKind};
-use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
 use super::{Attached, CallHost, Natives, PluginCommand, PluginError};
@@ -25,20 +23,19 @@ use crate::messages::LogLine;
 /// Maximum length of a command's name, in bytes.
 const NAME_BYTES_MAX: usize = tenure_plugin_abi::COMMAND_NAME_BYTES_MAX;
 
-/// Time after the start of a cluster on a node in which requests wait for its plugins. Below the timeouts of common client libraries.
-const START_TIMEOUT: Duration = Duration::from_secs(3);
-
 /// Plugins of a cluster on one worker. Shared by its replicas there.
 #[derive(Debug)]
 pub(crate) struct Plugins {
     natives: Rc<Natives>,
     budget: Rc<Budget>,
     current: RefCell<Current>,
-    started_at: Instant,
+    /// Number of changes of `current`.
+    revision: Cell<u64>,
 }
 
 #[derive(Debug, Default)]
 struct Current {
+    attached: Vec<Arc<Attached>>,
     commands: BTreeMap<Rc<str>, Rc<PluginCommand>>,
     running: Vec<Rc<Running>>,
     /// Attached plugins that aren't ready on this node.
@@ -52,13 +49,24 @@ pub(crate) enum FoundPlugin {
     NotReady { name: String },
 }
 
+/// Plugins that a request may need.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// Any plugin, because its command is unknown.
+    Any,
+    /// Those with which the cluster has started. A later one isn't promised before it runs, so attaching it delays nothing.
+    Promised,
+    /// The eviction policy among those.
+    Policy,
+}
+
 impl Plugins {
     pub(crate) fn new(natives: Rc<Natives>, budget: Rc<Budget>, attached: &[Arc<Attached>]) -> Rc<Self> {
         let plugins = Self {
             natives,
             budget,
             current: RefCell::default(),
-            started_at: Instant::now(),
+            revision: Cell::new(0),
         };
         plugins.replace(attached);
         Rc::new(plugins)
@@ -67,7 +75,13 @@ impl Plugins {
     /// Replaces the attached plugins.
     pub(crate) fn replace(&self, attached: &[Arc<Attached>]) {
         let mut next = Current::default();
-        for attached in attached {
+        next.attached.extend_from_slice(attached);
+        for (index, attached) in attached.iter().enumerate() {
+            let replaces =
+                |later: &Arc<Attached>| later.layout.name == attached.layout.name && later.module().is_some();
+            if next.attached[index + 1..].iter().any(replaces) {
+                continue;
+            }
             if attached.module().is_none() {
                 next.not_ready.push(Arc::clone(attached));
                 continue;
@@ -90,6 +104,17 @@ impl Plugins {
         }
         // Dropping instances may take long, so nothing may be borrowed meanwhile.
         drop(self.current.replace(next));
+        self.revision.update(|revision| revision + 1);
+    }
+
+    /// Adds the plugins that have been compiled meanwhile. Returns a number that differs after each change. Must not be called within a turn.
+    #[inline]
+    pub(crate) fn refresh(&self) -> u64 {
+        if self.current.borrow().not_ready.iter().any(|one| one.module().is_some()) {
+            let attached = self.current.borrow().attached.clone();
+            self.replace(&attached);
+        }
+        self.revision.get()
     }
 
     /// Finds a command by name, ignoring case.
@@ -109,14 +134,26 @@ impl Plugins {
         // Only a module knows its commands, so each plugin that isn't ready may have this one. Most use their name as the prefix.
         let (prefix, _) = lower.split_once('.')?;
         let names = current.not_ready.iter().map(|attached| &attached.layout.name);
+        let names = names.filter(|name| !current.running.iter().any(|one| one.attached.layout.name == **name));
         let name = names.min_by_key(|name| *name != prefix)?.clone();
         Some(FoundPlugin::NotReady { name })
     }
 
-    /// Whether the node has just begun to host the cluster, and still fetches or compiles a plugin.
+    /// Whether all plugins are ready.
     #[inline]
-    pub(crate) fn are_starting(&self) -> bool {
-        !self.current.borrow().not_ready.is_empty() && self.started_at.elapsed() < START_TIMEOUT
+    pub(crate) fn are_ready(&self) -> bool {
+        self.current.borrow().not_ready.is_empty()
+    }
+
+    /// Whether a needed plugin is still fetched or compiled, and its timeout has not passed.
+    pub(crate) fn awaits(&self, need: Need) -> bool {
+        let is_needed = |plugin: &Attached| match need {
+            Need::Any => true,
+            Need::Promised => plugin.is_from_start,
+            Need::Policy => plugin.is_from_start && plugin.may_evict && self.eviction_policy().is_none(),
+        };
+        let current = self.current.borrow();
+        current.not_ready.iter().any(|one| is_needed(one) && one.is_awaited())
     }
 
     /// Returns all commands, ordered by name.

@@ -22,11 +22,10 @@ pub(super) struct Tally {
 impl Tally {
     /// Goes on counting, without instances.
     pub(super) fn after(stats: &PluginStats) -> Self {
-        let faults = |reason| stats.faults.iter().find(|(known, _)| *known == reason);
         Self {
             calls: stats.calls.into(),
             refusals: stats.refusals.into(),
-            faults: REASONS.map(|reason| faults(reason).map_or(0, |(_, count)| *count).into()),
+            faults: stats.faults.map(AtomicU64::new),
             nanos: u64::try_from(stats.time.as_nanos()).unwrap_or(u64::MAX).into(),
             memory_bytes: 0.into(),
         }
@@ -63,7 +62,7 @@ impl Tally {
         PluginStats {
             calls: read(&self.calls),
             refusals: read(&self.refusals),
-            faults: REASONS.into_iter().zip(self.faults.iter().map(read)).collect(),
+            faults: self.faults.each_ref().map(read),
             time: Duration::from_nanos(read(&self.nanos)),
             memory_bytes: read(&self.memory_bytes),
         }

@@ -476,13 +476,19 @@ async fn no_client_gets_a_plugin_quarantined_by_the_size_of_its_data() {
 async fn after_a_start_requests_wait_for_their_plugin() {
     let ready = with(&[&FakePlugin::new("t2", "1.0.0")]);
     let mut compiling = ready.clone();
-    compiling.plugins[0].module = None;
+    compiling.plugins[0].is_stored = false;
     let (served, mut peer) = serve_peer(compiling).await;
-    let mut lister = served.connect().await;
+    let (mut lister, mut script, mut modules) =
+        (served.connect().await, served.connect().await, served.connect().await);
+    let mut queuer = served.connect().await;
+    queuer.ask("MULTI", "+OK\r\n").await;
+    queuer.request("T2.NOOP").await;
     // The reply to PING shows that the request behind it has been tried.
     for (peer, words) in [
         (&mut peer, "T2.NOOP"),
         (&mut lister, "COMMAND LIST FILTERBY PATTERN t2.noop"),
+        (&mut script, "EVAL return(redis.call('T2.NOOP')) 0"),
+        (&mut modules, "MODULE LIST"),
     ] {
         peer.send([request("PING"), request(words)].concat()).await;
         peer.expect("+PONG\r\n").await;
@@ -490,12 +496,33 @@ async fn after_a_start_requests_wait_for_their_plugin() {
     served.replica.plugins().replace(&attach(&ready, &[]));
     peer.expect("+1.0.0\r\n").await;
     lister.expect("*1\r\n$7\r\nt2.noop\r\n").await;
+    script.expect("+1.0.0\r\n").await;
+    modules.expect("*1\r\n").await;
+    queuer.ask("EXEC", "+QUEUED\r\n*1\r\n+1.0.0\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn after_a_start_only_writes_that_must_evict_wait_for_the_policy() {
+    let mut ready = with(&[&FakePlugin::evictor("largest")]);
+    ready.spec.memory_bytes = 3000;
+    let mut compiling = ready.clone();
+    compiling.plugins[0].is_stored = false;
+    let (served, mut peer) = serve_peer(compiling.clone()).await;
+    let attached = attach(&compiling, &[]);
+    served.replica.plugins().replace(&attached);
+    peer.ask(&format!("SET large {}", "x".repeat(4000)), "+OK\r\n").await;
+    peer.send([request("EXISTS large"), request("SET small v")].concat())
+        .await;
+    peer.expect(":1\r\n").await;
+    // Nobody tells the worker.
+    attach(&ready, &attached);
+    peer.ask("EXISTS large", "+OK\r\n:0\r\n").await;
 }
 
 #[tokio::test(flavor = "local")]
 async fn commands_of_a_plugin_that_is_not_ready_fail() {
     let mut layout = with(&[&FakePlugin::new("t2", "1.0.0")]);
-    layout.plugins[0].module = None;
+    layout.plugins[0].is_stored = false;
     let (_served, mut peer) = serve_peer(layout).await;
     peer.ask("T2.Whatever x", "-PLUGIN plugin t2 is not ready on this node\r\n")
         .await;
@@ -571,7 +598,7 @@ async fn calls_are_counted() {
     }
     let stats = attached[0].tally.stats();
     assert_eq!((stats.calls, stats.refusals), (5, 1));
-    assert!(stats.faults.contains(&("trap", 1)), "{stats:?}");
+    assert_eq!(stats.faults[..3], [0, 1, 0], "one trap");
     assert_eq!(stats.memory_bytes, 65_536 + 3);
     served.replica.plugins().replace(&[]);
     assert_eq!(attached[0].tally.stats().memory_bytes, 0);
@@ -639,7 +666,7 @@ async fn while_a_policy_fails_the_least_recently_used_keys_are_evicted() {
     // The 11th fault within a minute causes the quarantine.
     let attached = &served.replica.plugins().eviction_policy().unwrap().attached;
     let stats = attached.tally.stats();
-    assert_eq!(stats.faults.iter().map(|(_, count)| count).sum::<u64>(), 11);
+    assert_eq!(stats.faults.iter().sum::<u64>(), 11);
     assert!(attached.quarantine(served.clock.boot()).is_some());
     peer.ask("EXISTS {a}399 {a}398 {a}397 {a}396 {a}0 {a}1 {a}2 {a}3", ":4\r\n")
         .await;

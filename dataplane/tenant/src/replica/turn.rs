@@ -603,6 +603,9 @@ impl<'r> Turn<'r> {
 
     /// Evicts some of the keys above the memory limit, without a command. Returns whether more can be evicted.
     pub(super) fn evict_excess(&mut self) -> bool {
+        if self.replica.plugins.awaits(crate::plugin::Need::Policy) {
+            return false;
+        }
         self.begin_change(Flags::WRITE);
         let has_keys = self.evict().is_ok();
         self.note();

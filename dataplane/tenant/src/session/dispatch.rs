@@ -295,7 +295,7 @@ impl Dispatch<'_, '_> {
         let Some(name) = args.get(0) else {
             return Ok(Next::Continue);
         };
-        // 1. Find the command, and wait for the log, for the tenant's quotas and for plugins that start.
+        // 1. Find the command, and wait for the log, for the tenant's quotas and for plugins that are compiled.
         let found = self.find(name, args);
         let known = found.as_ref().ok().and_then(Option::as_ref);
         if let Some(wait) = self.await_log(known, args) {

@@ -1,8 +1,11 @@
 //! Orders to a tenant with real workers. Its node answers no notice.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use super::*;
 use crate::layout::ClusterLayout;
-use crate::messages::Unused;
+use crate::messages::{AttachedPlugin, Compiled, PluginId, PluginState, Unused};
+use crate::testing::plugins::{FakeCompiler, FakePlugin, wasm};
 use crate::testing::{cluster, process, until};
 
 fn host(tenant: &Tenant, layout: &ClusterLayout) -> Result<oneshot::Receiver<Unused>, Undelivered> {
@@ -37,4 +40,50 @@ async fn a_tenant_that_is_dropped_ends_its_replicas_and_its_threads() {
     drop(tenant);
     assert!(replica.await.is_err());
     until(|| Arc::strong_count(&notices) == 1).await;
+}
+
+#[tokio::test]
+async fn a_runtime_of_plugins_starts_at_the_first_plugin_and_compiles_each_module_once() {
+    let (compiler, starts) = (Arc::<FakeCompiler>::default(), Arc::<AtomicUsize>::default());
+    let (mut process, made, counted) = (
+        Arc::into_inner(process()).unwrap(),
+        Arc::clone(&compiler),
+        Arc::clone(&starts),
+    );
+    process.plugin_host = Arc::new(move || {
+        counted.fetch_add(1, Ordering::SeqCst);
+        Ok(Arc::clone(&made) as _)
+    });
+    let (sender, mut results) = tokio::sync::mpsc::unbounded_channel();
+    let notices = move |notice| {
+        if let Notice::ReadModule(id, reply) = notice {
+            reply
+                .send(Some(wasm(if id.0 == 3 { "u" } else { "t" }, "1.0.0")))
+                .unwrap();
+        } else if let Notice::Compiled(_, compiled) = notice {
+            sender.send(compiled).unwrap();
+        }
+    };
+    let tenant = Tenant::new(cluster().tenant, Arc::new(process), Arc::new(notices));
+    let _replica = host(&tenant, &cluster()).unwrap();
+    tenant.send(Order::Tick).unwrap();
+    assert_eq!(starts.load(Ordering::SeqCst), 0);
+    let attached = |(id, name)| AttachedPlugin {
+        id: PluginId(id),
+        layout: FakePlugin::new(name, "1.0.0").layout(),
+        is_on: true,
+        may_evict: true,
+        state: PluginState::default(),
+    };
+    let (layout, plugins) = (Arc::new(cluster()), [(1, "t"), (2, "t"), (3, "u")].map(attached).into());
+    tenant.send(Order::Configure(Cluster { layout, plugins })).unwrap();
+    for _ in 0..3 {
+        assert_eq!(results.recv().await, Some(Compiled::Commands));
+    }
+    assert_eq!(
+        [&*starts, &compiler.compiled].map(|count| count.load(Ordering::SeqCst)),
+        [1, 2]
+    );
+    // The thread has ended.
+    until(|| Arc::strong_count(&tenant.modules) == 1).await;
 }

@@ -1,17 +1,58 @@
 //! Test plugins: modules whose commands are functions in Rust, and a compiler that creates them from a manifest.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use sha2::{Digest, Sha256};
 use tenure_plugin_abi::{
     Called, Compiler, Failure, Fault, Fetched, Host, Instance, LogLevel, Manifest, Module, Piece, Unfit,
 };
-use tenure_types::{EvictionRound, TenantId};
+use tenure_types::EvictionRound;
 
 use crate::layout::PluginLayout;
+use crate::process::PluginHostFactory;
+
+thread_local! {
+    static KNOWN: Arc<Known> = Arc::default();
+}
+
+/// Modules and plugins whose layouts a test has taken, by SHA-256. Compiles a module to the very plugin, as long as the test has that.
+#[derive(Debug, Default)]
+pub struct Known(Mutex<BTreeMap<[u8; 32], KnownPlugin>>);
+
+type KnownPlugin = (Vec<u8>, Weak<FakePlugin>);
+
+impl Known {
+    /// Returns those of the test on this thread.
+    pub fn get() -> Arc<Self> {
+        KNOWN.with(Arc::clone)
+    }
+
+    pub fn read(&self, sha256: [u8; 32]) -> Option<Vec<u8>> {
+        Some(self.0.lock().unwrap().get(&sha256)?.0.clone())
+    }
+}
+
+impl Compiler for Known {
+    fn compile(&self, wasm: &[u8]) -> Result<Arc<dyn Module>, Unfit> {
+        let sha256: [u8; 32] = Sha256::digest(wasm).into();
+        let known = self
+            .0
+            .lock()
+            .unwrap()
+            .get(&sha256)
+            .and_then(|(_, plugin)| plugin.upgrade());
+        Ok(known.map_or_else(|| FakePlugin::of(wasm), Ok)?)
+    }
+}
+
+/// Returns a factory that gives this compiler to each tenant.
+pub fn host(compiler: Arc<dyn Compiler>) -> PluginHostFactory {
+    Arc::new(move || Ok(Arc::clone(&compiler)))
+}
 
 /// Test plugin whose commands do what their names say.
 #[derive(Debug)]
@@ -92,11 +133,16 @@ impl FakePlugin {
 
     /// Returns the layout of the attached plugin.
     pub fn layout(self: &Arc<Self>) -> PluginLayout {
+        let (sha256, known) = (
+            Sha256::digest(&self.wasm).into(),
+            (self.wasm.clone(), Arc::downgrade(self)),
+        );
+        Known::get().0.lock().unwrap().insert(sha256, known);
         PluginLayout {
             name: self.manifest.name.clone(),
             version: self.manifest.version.clone(),
-            sha256: Sha256::digest(&self.wasm).into(),
-            module: Some(Arc::clone(self) as Arc<dyn Module>),
+            sha256,
+            is_stored: true,
         }
     }
 
@@ -121,7 +167,7 @@ impl Module for FakePlugin {
         COMPILED_BYTES
     }
 
-    fn instantiate(&self, _tenant: TenantId) -> Result<Box<dyn Instance>, Fault> {
+    fn instantiate(&self) -> Result<Box<dyn Instance>, Fault> {
         assert_is_blamed();
         if self.is_full.load(Ordering::SeqCst) {
             return Err(Fault::NoRoom);

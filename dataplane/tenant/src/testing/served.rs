@@ -16,6 +16,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::plugins::{Known, host};
 use super::{FaultyLog, PEER_KEY, Peer, compiler, in_time, until};
 use crate::budget::Pools;
 use crate::client::{Client, ClientIds};
@@ -384,10 +385,19 @@ pub(crate) fn attach(cluster: &ClusterLayout, before: &[Arc<Attached>]) -> Vec<A
         id: PluginId(id),
         layout,
         is_on: cluster.tenant_spec.plugins,
+        may_evict: true,
         state: PluginState::default(),
     };
     let plugins = cluster.plugins.iter().cloned().zip(0..).map(attached).collect();
-    Attached::all(cluster, plugins, before, &Node::for_tests(Arc::default()))
+    let before = Some(before).filter(|before| !before.is_empty());
+    let all = Attached::all(cluster, plugins, before, &Node::for_tests(Arc::default()));
+    let stored = all.iter().zip(&cluster.plugins).filter(|(_, layout)| layout.is_stored);
+    for (plugin, layout) in stored {
+        let module = tenure_plugin_abi::Compiler::compile(&*Known::get(), &Known::get().read(layout.sha256).unwrap());
+        let memory = crate::budget::Account::of(&Pools::for_tests().memory_bytes, cluster.tenant).take(0);
+        plugin.set_code(Arc::new(Ok((module.unwrap(), Mutex::new(memory.unwrap())))));
+    }
+    all
 }
 
 /// Returns the process of node 1, with a log of its own. Its clock stands still.
@@ -407,6 +417,7 @@ pub(crate) fn process() -> Arc<Process> {
         clock: Clocks::new(clock),
         snapshots: None,
         compiler: compiler(),
+        plugin_host: host(Known::get()),
         supervisor: tokio::runtime::Handle::current(),
         pools: Pools::for_tests(),
         heaps: Heaps::default(),

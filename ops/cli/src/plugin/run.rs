@@ -15,7 +15,7 @@ use clap::Args;
 use sha2::{Digest, Sha256};
 use tenure_engine::SLOTS;
 use tenure_log::{Log, ManualClock, MemoryLog, MemoryOptions};
-use tenure_plugin_abi::{Compiler, Kind};
+use tenure_plugin_abi::{Compiler, Kind, Module, Unfit};
 use tenure_plugin_host::{Options, PluginHost};
 use tenure_program::failure::{DEFECT, Failure, OrHint};
 use tenure_program::machine_clock::MachineClock;
@@ -59,11 +59,14 @@ pub struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let cluster = cluster(&module_in(&arguments.path)?, arguments.memory)?;
+    let wasm = module_in(&arguments.path)?;
+    let host = PluginHost::new(Options::default()).or_hint(DEFECT)?;
+    let module = host.compile(&wasm).map_err(unfit)?;
+    let cluster = cluster(&wasm, &*module, arguments.memory);
     let runtime = tenure_program::runtime::start()?;
     let mut options = DataNodeOptions::new(NODE, rand::random());
     if !arguments.for_test {
-        let node = start(options, Arc::new(MachineClock))?;
+        let node = start(options, Arc::new(MachineClock), module)?;
         let port = serve(&runtime, &node, cluster, arguments.port)?.port();
         print_verbatim(&format!(
             "listening at redis://127.0.0.1:{port}; Ctrl-C ends. Try: redis-cli -p {port}\n"
@@ -75,7 +78,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let clock = Arc::new(ManualClock::new());
     (options.lease, options.seed) = (TEST_LEASE, 1);
-    let node = start(options, Arc::clone(&clock) as _)?;
+    let node = start(options, Arc::clone(&clock) as _, module)?;
     let address = serve(&runtime, &node, cluster, arguments.port)?;
     print_verbatim(&format!("{address}\n"))?;
     for line in io::stdin().lines().map_while(Result::ok) {
@@ -92,13 +95,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Returns a cluster with this module, and without shards.
-fn cluster(wasm: &[u8], memory_bytes: u64) -> Result<ClusterLayout, Failure> {
-    let module = PluginHost::new(Options::default())
-        .or_hint(DEFECT)?
-        .compile(wasm)
-        .map_err(unfit)?;
+fn cluster(wasm: &[u8], module: &dyn Module, memory_bytes: u64) -> ClusterLayout {
     let manifest = module.manifest().clone();
-    Ok(ClusterLayout {
+    ClusterLayout {
         name: "local".to_owned(),
         tenant: TenantId::new(1),
         tenant_name: "local".to_owned(),
@@ -119,17 +118,34 @@ fn cluster(wasm: &[u8], memory_bytes: u64) -> Result<ClusterLayout, Failure> {
             name: manifest.name,
             version: manifest.version,
             sha256: Sha256::digest(wasm).into(),
-            module: Some(module),
+            is_stored: true,
         }],
         resharding: None,
         retired: Vec::new(),
-    })
+    }
 }
 
-fn start(options: DataNodeOptions, clock: Arc<dyn Clock>) -> Result<DataNode, Failure> {
+/// Compiler whose only module is compiled already, so it needs no bytes.
+#[derive(Debug)]
+struct Precompiled(Arc<dyn Module>);
+
+impl Compiler for Precompiled {
+    fn compile(&self, _wasm: &[u8]) -> Result<Arc<dyn Module>, Unfit> {
+        Ok(Arc::clone(&self.0))
+    }
+}
+
+fn start(options: DataNodeOptions, clock: Arc<dyn Clock>, module: Arc<dyn Module>) -> Result<DataNode, Failure> {
     let log = MemoryLog::new(Arc::clone(&clock), MemoryOptions::default());
     let log: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
-    DataNode::start(options, clock, log, None, Arc::new(tenure_scripts::CompileInProcess)).or_hint(DEFECT)
+    let host: Arc<dyn Compiler> = Arc::new(Precompiled(module));
+    let (scripts, plugins) = (
+        Arc::new(tenure_scripts::CompileInProcess),
+        Arc::new(move || Ok(Arc::clone(&host))),
+    );
+    let node = DataNode::start(options, clock, log, None, scripts, plugins).or_hint(DEFECT)?;
+    node.set_module_reader(Arc::new(|_| Some(Vec::new())));
+    Ok(node)
 }
 
 /// Lets the node host the cluster with one shard, and waits until it serves. Returns its address.

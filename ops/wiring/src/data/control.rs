@@ -6,13 +6,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 use std::path::Path;
-use std::sync::Arc;
 
 use anyhow::Context;
 use minidumper_child::ClientHandle;
 use serde::Deserialize;
 use tenure_log_node::ZONE_BYTES_MAX;
-use tenure_plugin_host::{Options, PluginHost};
 use tenure_program::failure::{Failure, OrHint};
 use tenure_program::version::VERSION;
 use tenure_server::{Control, CrashFile, DesiredFile, Introduction, Modules};
@@ -120,11 +118,9 @@ fn default_memory_bytes() -> u64 {
 }
 
 impl ControlPlane {
-    /// Opens the folder of plugin modules. They are compiled on this node.
+    /// Opens the folder of plugin modules.
     fn modules(data_dir: &Path) -> Result<Modules, Failure> {
-        let host = PluginHost::new(Options::default());
-        let host = host.or_hint("check the limit for address space: ulimit -v")?;
-        let modules = Modules::open(&data_dir.join(MODULES), Arc::new(host));
+        let modules = Modules::open(&data_dir.join(MODULES));
         let modules = modules.context("could not open the folder for plugin modules");
         modules.or_hint(CHECK_DATA_DIR)
     }

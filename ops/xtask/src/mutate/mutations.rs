@@ -901,7 +901,7 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "modules-within-pool",
-        file: "dataplane/server/src/control/modules.rs",
+        file: "dataplane/tenant/src/plugin/modules.rs",
         text: "memory.take(bytes).ok_or(",
         without: "memory.take(0).ok_or(",
         target: "--package tenure-server --lib",

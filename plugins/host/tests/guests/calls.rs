@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tenure_plugin_abi::LogLevel;
 use tenure_plugin_host::{LOG_LINE_BYTES_MAX, LOG_LINES_MAX};
 
-use crate::fake_host::{FakeHost, TENANT, call, command, compile, import, instance, refusal, run};
+use crate::fake_host::{FakeHost, call, command, compile, import, instance, refusal, run};
 
 fn imports(of: &[(&str, &str)]) -> String {
     of.iter().map(|(name, ty)| import(name, ty)).collect()
@@ -254,8 +254,8 @@ fn memory_persists_between_calls_and_is_not_shared_between_instances() {
     let body = "(i64.store (i32.const 0) (i64.add (i64.load (i32.const 0)) (i64.const 1)))
         (call $reply_integer (i64.load (i32.const 0))) (i32.const 0)";
     let module = compile(&command(&imports, body)).unwrap();
-    let mut one = module.instantiate(TENANT).unwrap();
-    let mut other = module.instantiate(TENANT).unwrap();
+    let mut one = module.instantiate().unwrap();
+    let mut other = module.instantiate().unwrap();
     let mut count = |which: bool| {
         let instance = if which { &mut one } else { &mut other };
         call(&mut **instance, 0, FakeHost::with(["PLUG.DO"])).0.reply
@@ -299,7 +299,7 @@ fn modules_outlive_their_plugin_host_and_can_be_sent_to_other_threads() {
     let threads: Vec<_> = (0..2)
         .map(|_| {
             let module = Arc::clone(&module);
-            std::thread::spawn(move || call(&mut *module.instantiate(TENANT).unwrap(), 0, FakeHost::default()).1)
+            std::thread::spawn(move || call(&mut *module.instantiate().unwrap(), 0, FakeHost::default()).1)
         })
         .collect();
 

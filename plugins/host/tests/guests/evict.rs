@@ -3,7 +3,7 @@
 use tenure_plugin_abi::{EVICT_MILLIS_MAX, Fault, Instance, ManifestError, Unfit};
 use tenure_types::{EvictionRound, JudgedKey, Verdict};
 
-use crate::fake_host::{TENANT, compile, wasm_with};
+use crate::fake_host::{compile, wasm_with};
 
 /// Address of the rounds in the guests of these tests.
 const AT: u32 = 1024;
@@ -22,7 +22,7 @@ fn policy(kind: &str, init: &str, judge: &str) -> Vec<u8> {
 }
 
 fn start(wasm: &[u8]) -> Box<dyn Instance> {
-    compile(wasm).unwrap().instantiate(TENANT).unwrap()
+    compile(wasm).unwrap().instantiate().unwrap()
 }
 
 /// Returns a round of keys. Each key has been idle for longer than the one before.
@@ -121,7 +121,7 @@ fn a_policy_that_cannot_start_is_refused() {
         "(i32.const -1)",
     ] {
         let module = compile(&policy("scorer", init, "(i32.const 0)")).unwrap();
-        assert!(module.instantiate(TENANT).is_err(), "{init}");
+        assert!(module.instantiate().is_err(), "{init}");
     }
 }
 

@@ -6,7 +6,6 @@ use std::sync::{Arc, LazyLock};
 
 use tenure_plugin_abi::{Called, Compiler, Failure, Fault, Fetched, Host, Instance, LogLevel, Module, Piece, Unfit};
 use tenure_plugin_host::{Options, PluginHost};
-use tenure_types::TenantId;
 
 /// Fake host: provides data to a guest, and records the calls of the guest.
 #[derive(Debug, Default, Clone, PartialEq)]
@@ -131,8 +130,6 @@ impl Host for FakeHost {
 }
 
 /// Tenant of the instances.
-pub(crate) const TENANT: TenantId = TenantId::new(1);
-
 /// Returns the plugin host that all tests of the process share, as all clusters of a node do.
 pub(crate) fn plugin_host() -> &'static PluginHost {
     static HOST: LazyLock<PluginHost> = LazyLock::new(|| PluginHost::new(Options::default()).unwrap());
@@ -169,7 +166,7 @@ pub(crate) fn compile(wasm: &[u8]) -> Result<Arc<dyn Module>, Unfit> {
 }
 
 pub(crate) fn instance(wasm: &[u8]) -> Box<dyn Instance> {
-    compile(wasm).unwrap().instantiate(TENANT).unwrap()
+    compile(wasm).unwrap().instantiate().unwrap()
 }
 
 /// Calls a command and returns the fake host with the outcome.

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use tenure_plugin_abi::{Compiler, Failure, Fault, Module, ShapeError};
 use tenure_plugin_host::{CALL_BYTES_MAX, HOST_CALLS_MAX, Options, PluginHost};
-use tenure_types::TenantId;
 
-use crate::fake_host::{FakeHost, MANIFEST, TENANT, call, command, fault, import, instance, run, wasm_with};
+use crate::fake_host::{FakeHost, MANIFEST, call, command, fault, import, instance, run, wasm_with};
 
 const TIME_OUT: Fault = Fault::TimeOut { limit_millis: 5 };
 
@@ -367,36 +366,23 @@ fn a_fault_returns_the_host_and_disables_the_instance() {
 }
 
 #[test]
-fn instances_of_a_node_are_limited() {
-    let module = module_of_node_with(2);
-    let [one, other, third] = [1, 2, 3].map(TenantId::new);
-    let first = module.instantiate(one).unwrap();
-    let _second = module.instantiate(other).unwrap();
-    assert_eq!(module.instantiate(third).err(), Some(Fault::NoRoom));
-
-    drop(first);
-
-    assert!(module.instantiate(third).is_ok());
-}
-
-#[test]
-fn one_tenant_cannot_use_all_instances() {
-    let module = module_of_node_with(16);
-    let mut failed = module.instantiate(TENANT).unwrap();
-    let _second = module.instantiate(TENANT).unwrap();
+fn the_instances_of_a_host_are_limited() {
+    let module = module_of_host_with(2);
+    let mut failed = module.instantiate().unwrap();
+    let _second = module.instantiate().unwrap();
     let no_share = Some(Fault::NoShare { instances_max: 2 });
-    assert_eq!(module.instantiate(TENANT).err(), no_share);
-    assert!(module.instantiate(TenantId::new(2)).is_ok());
+    assert_eq!(module.instantiate().err(), no_share);
+    assert!(module_of_host_with(1).instantiate().is_ok());
 
     // A failed instance counts until it is dropped.
     call(&mut *failed, 0, FakeHost::default()).1.unwrap_err();
-    assert_eq!(module.instantiate(TENANT).err(), no_share);
+    assert_eq!(module.instantiate().err(), no_share);
     drop(failed);
 
-    assert!(module.instantiate(TENANT).is_ok());
+    assert!(module.instantiate().is_ok());
 }
 
-fn module_of_node_with(instances_max: u32) -> Arc<dyn Module> {
+fn module_of_host_with(instances_max: u32) -> Arc<dyn Module> {
     let instances_max = NonZeroU32::new(instances_max).unwrap();
     let host = PluginHost::new(Options { instances_max }).unwrap();
     host.compile(&command("", "(unreachable)")).unwrap()

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use tenure_plugin_abi::{Compiler, Failure, Module};
 use tenure_plugin_examples::{ratelimit, tally};
 
-use crate::fake_host::{FakeHost, TENANT, call, compile, plugin_host, wasm};
+use crate::fake_host::{FakeHost, call, compile, plugin_host, wasm};
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 256, ..ProptestConfig::default() })]
@@ -34,7 +34,7 @@ proptest! {
             let at = at.index(wasm.len());
             wasm[at] ^= 1 << bit;
         }
-        if let Ok(mut instance) = plugin_host().compile(&wasm).map_err(|_| ()).and_then(|module| module.instantiate(TENANT).map_err(|_| ())) {
+        if let Ok(mut instance) = plugin_host().compile(&wasm).map_err(|_| ()).and_then(|module| module.instantiate().map_err(|_| ())) {
             let host = FakeHost::with(["X", "k", "2", "1000"]).answering(":1\r\n");
             let (host, _) = call(&mut *instance, 0, host);
             prop_assert_eq!(host.args.len(), 4);
@@ -108,7 +108,7 @@ proptest! {
     ) {
         let argument: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
         let host = FakeHost { args: vec![argument.clone()], ..FakeHost::default() };
-        let (host, outcome) = call(&mut *ANY_CALL.instantiate(TENANT).unwrap(), function, host);
+        let (host, outcome) = call(&mut *ANY_CALL.instantiate().unwrap(), function, host);
         prop_assert_eq!(&host.args, &vec![argument]);
         match outcome {
             Ok(()) => prop_assert!(false, "it returns 1"),

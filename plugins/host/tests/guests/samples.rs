@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 use tenure_plugin_abi::{Compiler, Failure, Fault, Instance, Module, ShapeError};
 use tenure_plugin_examples::{faulty, ratelimit, tally};
 
-use crate::fake_host::{FakeHost, TENANT, call, instance, plugin_host, refusal};
+use crate::fake_host::{FakeHost, call, instance, plugin_host, refusal};
 
 #[test]
 fn every_sample_passes_the_check() {
@@ -135,7 +135,7 @@ fn faulty_call<const N: usize>(args: [&str; N]) -> (FakeHost, Result<(), Failure
     let mut commands = FAULTY.manifest().commands.iter();
     let number = commands.position(|command| command.name == args[0]).unwrap();
     let host = FakeHost::with(args).holding("k", "value").answering("+native\r\n");
-    call(&mut *FAULTY.instantiate(TENANT).unwrap(), number, host)
+    call(&mut *FAULTY.instantiate().unwrap(), number, host)
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use tenure_plugin_abi::{Compiler, Fault, Unfit};
 use tenure_plugin_host::START_MILLIS_MAX;
 
-use crate::fake_host::{FakeHost, TENANT, call, compile, import, instance, plugin_host, wasm};
+use crate::fake_host::{FakeHost, call, compile, import, instance, plugin_host, wasm};
 
 const COMMAND: &str = r#"(memory (export "memory") 1)
     (func (export "tenure_command_1_0") (param i32) (result i32)
@@ -34,7 +34,7 @@ fn initialize_runs_once_for_each_instance_after_the_start_function() {
 
 fn does_not_start(fields: &str) -> Fault {
     let wasm = starting(fields);
-    let fault = compile(&wasm).unwrap().instantiate(TENANT).err().unwrap();
+    let fault = compile(&wasm).unwrap().instantiate().err().unwrap();
     // The check of pushed modules finds the same fault.
     assert_eq!(
         plugin_host().check(&wasm),
@@ -69,7 +69,7 @@ fn work_of_the_host_counts_towards_the_time_limit_of_a_start() {
         (func (export "_initialize") {busy})"#
     ));
 
-    let fault = compile(&wasm).unwrap().instantiate(TENANT).err();
+    let fault = compile(&wasm).unwrap().instantiate().err();
 
     let limit_millis = START_MILLIS_MAX;
     assert_eq!(fault, Some(Fault::TimeOut { limit_millis }));

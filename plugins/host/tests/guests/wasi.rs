@@ -3,7 +3,7 @@
 use tenure_plugin_abi::{Fault, LogLevel};
 use tenure_plugin_host::HOST_CALLS_MAX;
 
-use crate::fake_host::{FakeHost, TENANT, call, compile, fault, instance, run, wasm};
+use crate::fake_host::{FakeHost, call, compile, fault, instance, run, wasm};
 
 fn import(name: &str, ty: &str) -> String {
     format!(r#"(import "wasi_snapshot_preview1" "{name}" (func ${name} {ty}))"#)
@@ -135,7 +135,7 @@ fn functions_without_effect_count_as_host_calls() {
                     (br_if $again (i32.le_u (local.get $calls) (i32.const {HOST_CALLS_MAX})))))"#,
             import(name, ty)
         ));
-        let fault = compile(&wasm).unwrap().instantiate(TENANT).err();
+        let fault = compile(&wasm).unwrap().instantiate().err();
         // A slow machine reaches the time limit first.
         let is_limited = matches!(fault, Some(Fault::TooMuch { .. } | Fault::TimeOut { .. }));
         assert!(is_limited, "{name}: {fault:?}");
@@ -233,7 +233,7 @@ fn every_function_of_preview_1_can_be_imported_with_its_type() {
             (call $fd_close (i32.const 3)))"#;
     let mut instance = compile(&wasm(&format!("{imports} {command}")))
         .unwrap()
-        .instantiate(TENANT)
+        .instantiate()
         .unwrap();
 
     // The command returns error 52, which is a refusal.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use tenure_plugin_abi::MODULE_BYTES_MAX;
 use tenure_tenant::testing::plugins::{COMPILED_BYTES, FakeCompiler, wasm};
+use tenure_tenant::testing::until;
 use tenure_wire::control_v1::ModulePart;
 
 use super::*;
@@ -20,15 +21,13 @@ struct Plugged {
 
 impl Plugged {
     fn new() -> Self {
-        Self {
-            world: World::new(),
-            compiler: Arc::default(),
-        }
+        let world = World::new();
+        let compiler = Arc::clone(&world.compiler);
+        Self { world, compiler }
     }
 
     fn control(&self) -> Control {
-        let compiler = Arc::clone(&self.compiler) as Arc<dyn tenure_plugin_abi::Compiler>;
-        let modules = Modules::open(&self.folder(), compiler).unwrap();
+        let modules = Modules::open(&self.folder()).unwrap();
         self.world.control().with_modules(modules)
     }
 
@@ -177,19 +176,17 @@ async fn compiled_modules_count_as_memory_of_each_tenant_that_has_them() {
         applied(&control, is_settled).await;
         connect(&wanted[5]).await.ask("T.PUT k v", "+OK\r\n").await;
 
-        let compiled = plugged_node.compiler.compiled.load(Ordering::SeqCst);
         wanted[..3].iter_mut().for_each(|cluster| cluster.plugins.clear());
         want(&control, 4, wanted.clone()).await;
         applied(&control, is_running(4)).await;
         connect(&wanted[4]).await.ask("T.PUT k v", "+OK\r\n").await;
-        assert_eq!(plugged_node.compiler.compiled.load(Ordering::SeqCst), compiled);
     })
     .await;
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_module_that_takes_long_to_compile_delays_nothing_else() {
+async fn a_module_that_takes_long_to_compile_delays_only_its_commands_and_is_not_reported() {
     let plugged_node = Plugged::new();
     let module = wasm("t", "1.0.0");
     let first = plugged(cluster("c", 1), &[("1.0.0", &module)]);
@@ -197,20 +194,33 @@ async fn a_module_that_takes_long_to_compile_delays_nothing_else() {
     control.source.send_replace(source([module.clone()]));
     while_applying(&control, &node, async {
         let busy = plugged_node.compiler.busy.lock().await;
-        want(&control, 1, [first.clone()]).await;
+        let plugins = Vec::new();
+        want(
+            &control,
+            1,
+            [wire::Cluster {
+                plugins,
+                ..first.clone()
+            }],
+        )
+        .await;
+        control.ready(&node).await;
+        want(&control, 2, [first.clone()]).await;
         applied(&control, |applied| applied.is_compiling && applied.refused.is_empty()).await;
         node.ready().await;
         let mut peer = connect(&first).await;
         peer.ask("SET k v", "+OK\r\n").await;
-        peer.ask("T.READ k", NOT_READY).await;
+        peer.ask("EVAL return(1) 0", ":1\r\n").await;
+        peer.request("T.READ k").await;
+        assert_eq!(node.plugins(), []);
         let second = cluster("d", 2);
-        want(&control, 2, [first.clone(), second.clone()]).await;
-        applied(&control, |applied| applied.generation == 2).await;
+        want(&control, 3, [first.clone(), second.clone()]).await;
+        applied(&control, |applied| applied.generation == 3).await;
         node.ready().await;
         set(&second).await;
         drop(busy);
-        applied(&control, |applied| applied.is_complete(2) && applied.refused.is_empty()).await;
-        peer.ask("T.READ k", "$1\r\nv\r\n").await;
+        applied(&control, |applied| applied.is_complete(3) && applied.refused.is_empty()).await;
+        peer.expect("$1\r\nv\r\n").await;
     })
     .await;
     assert_eq!(plugged_node.compiler.compiled.load(Ordering::SeqCst), 1);
@@ -233,10 +243,15 @@ async fn the_previous_version_runs_until_the_next_one_is_available_and_is_then_r
         want(&control, 2, [plugged(bare.clone(), &[("2.0.0", &new)])]).await;
         applied(&control, |applied| applied.is_complete(2)).await;
         peer.ask("T.NOOP", "+1.0.0\r\n").await;
+        let busy = plugged_node.compiler.busy.lock().await;
         control.source.send_replace(source([new.clone()]));
+        applied(&control, |applied| applied.is_compiling).await;
+        peer.ask("T.NOOP", "+1.0.0\r\n").await;
+        assert_eq!((&*node.plugins()[0].version, plugged_node.files().len()), ("1.0.0", 2));
+        drop(busy);
         applied(&control, |applied| applied.refused.is_empty() && !applied.is_compiling).await;
         peer.ask("T.NOOP", "+2.0.0\r\n").await;
-        assert_eq!(plugged_node.files().len(), 1);
+        until(|| plugged_node.files().len() == 1).await;
         want(&control, 3, [bare.clone()]).await;
         applied(&control, |applied| applied.generation == 3).await;
         peer.ask(

@@ -5,6 +5,7 @@ use std::pin::pin;
 use tenure_tenant::forwarded::Forwarded;
 use tenure_tenant::messages::Offer;
 use tenure_tenant::testing::plugins::FakePlugin;
+use tenure_tenant::testing::until;
 use tenure_types::TenantLoad;
 
 use super::many::until_dormant;
@@ -33,6 +34,45 @@ async fn a_plugin_keeps_its_quarantine_and_its_counters_and_a_tenant_its_usage()
     node.stop().await;
     let requests = || Vec::from_iter(tenants.collect_usage().iter().map(|(_, amounts)| amounts.requests));
     assert_eq!((requests(), requests()), (vec![12], vec![]));
+}
+
+#[tokio::test]
+async fn the_plugin_of_a_dormant_cluster_is_ready_without_a_tenant_and_runs_at_the_first_request() {
+    let (world, mut cluster) = (World::new(), sleepy(named("c", 1)));
+    let node = world.start(NODE, vec![cluster.clone()]).await;
+    connect(address(&cluster)).await.ask("SET k v", "+OK\r\n").await;
+    until_dormant(&node).await;
+    cluster.plugins = vec![FakePlugin::new("t", "1.0.0").layout()];
+    for is_stored in [false, true] {
+        cluster.plugins[0].is_stored = is_stored;
+        assert_eq!(apply(&node, vec![cluster.clone()]).await, []);
+        assert_eq!(
+            (node.plugins().len(), node.tenants.links().len()),
+            (is_stored.into(), 0)
+        );
+    }
+    connect(address(&cluster)).await.ask("T.READ k", "$1\r\nv\r\n").await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_eviction_policy_stays_until_its_replacement_is_compiled() {
+    let (world, mut cluster) = (World::new(), named("c", 1));
+    cluster.plugins = vec![FakePlugin::evictor("old").layout()];
+    let node = world.start_ready(NODE, vec![cluster.clone()]).await;
+    let mut peer = connect(address(&cluster)).await;
+    let runs = |name: &str| node.plugins().iter().any(|plugin| plugin.name == name);
+    until(|| runs("old")).await;
+    cluster.plugins = vec![FakePlugin::evictor("new").layout()];
+    for (is_stored, name) in [(false, "old"), (true, "new")] {
+        cluster.plugins[0].is_stored = is_stored;
+        assert_eq!(apply(&node, vec![cluster.clone()]).await, []);
+        until(|| runs(name)).await;
+        let reply = format!("*2\r\n$16\r\nmaxmemory-policy\r\n$10\r\nplugin:{name}\r\n");
+        peer.ask("CONFIG GET maxmemory-policy", &reply).await;
+    }
+    assert_eq!((apply(&node, vec![cluster]).await, runs("old")), (Vec::new(), false));
+    node.stop().await;
 }
 
 #[tokio::test]

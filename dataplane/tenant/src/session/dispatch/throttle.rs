@@ -1,6 +1,6 @@
 //! Wait of a request whose tenant is above its quota of requests, or of writes to the log.
 //! Guarantees that a request counts once, and waits for at most [`WAIT_MAX`]. If its turn would come later, it is refused after that time, unless
-//! later requests of its connection may depend on it. A wait for a plugin that starts uses the same timer.
+//! later requests of its connection may depend on it. A wait for a plugin that is compiled uses the same timer.
 
 use std::pin::Pin;
 use std::task::Context;
@@ -13,6 +13,7 @@ use tokio::time::{Sleep, sleep};
 
 use super::Dispatch;
 use crate::client::Departure;
+use crate::plugin::Need;
 use crate::session::{Registered, Rejection, Transaction};
 
 /// Maximum wait of a request. Half of the shortest default timeout of common client libraries, after which the outcome would be unknown.
@@ -73,15 +74,14 @@ impl Dispatch<'_, '_> {
         })
     }
 
-    /// Returns whether a request waits for the plugins of a cluster that has just started here. The client is woken afterwards. `command`: `None`
-    /// if it is unknown. Cluster clients keep the reply to COMMAND, so that waits, too.
+    /// Returns whether a request waits for a plugin that is being compiled. The client is woken afterwards. `command`: `None` if it is unknown.
     #[inline]
     pub(super) fn awaits_plugins(&mut self, command: Option<&Registered>, args: Args<'_>) -> bool {
-        let needs_plugins = |name: &[u8]| match command {
-            Some(_) => name.eq_ignore_ascii_case(b"command"),
-            None => name.contains(&b'.'),
-        };
-        if !(self.replica.plugins().are_starting() && self.client.has_user() && needs_plugins(&args[0])) {
+        let plugins = self.replica.plugins();
+        if plugins.are_ready()
+            || !self.client.has_user()
+            || !self.need(command, args).is_some_and(|need| plugins.awaits(need))
+        {
             return false;
         }
         self.session.throttle = Throttle::Waits(Box::new(Waiting {
@@ -90,6 +90,23 @@ impl Dispatch<'_, '_> {
             refused: None,
         }));
         matches!(self.awaits_quota(command, args), Ok(true))
+    }
+
+    /// Returns the plugins that a request may need. A transaction waits while it is queued, and at EXEC only to evict.
+    #[cold]
+    fn need(&mut self, command: Option<&Registered>, args: Args<'_>) -> Option<Need> {
+        let Some(command) = command else {
+            return args[0].contains(&b'.').then_some(Need::Any);
+        };
+        let spec = command.spec();
+        // Cluster clients keep the reply to COMMAND. A script can't wait once it runs.
+        let lists =
+            matches!(spec.name, "module|list" | "acl|cat" | "acl|dryrun") || args[0].eq_ignore_ascii_case(b"command");
+        if lists || spec.flags.has(Flags::RUNS_SCRIPT) {
+            return Some(Need::Promised);
+        }
+        // Otherwise the built-in policy would evict keys that the plugin keeps, or refuse the write.
+        (self.writes(command) && self.turn.image().is_over_limit()).then_some(Need::Policy)
     }
 
     #[inline]

@@ -12,12 +12,12 @@ use tenure_plugin_abi::{Compiler, Fault, Instance, Module};
 use tenure_plugin_host::{Options, PluginHost};
 use tenure_program::failure::{DEFECT, Failure, OrHint};
 use tenure_simulator::Policy;
-use tenure_types::{EvictionRound, PolicyKind, TenantId};
+use tenure_types::{EvictionRound, PolicyKind};
 
 use super::super::module::{module_in, unfit};
 
-/// Maximum number of plugin instances. A tenant can use an eighth of them, so up to 256 simulations run at once.
-const INSTANCES_MAX: NonZeroU32 = NonZeroU32::MIN.saturating_add(8 * 256 - 1);
+/// Maximum number of plugin instances, and so of simulations that run at once.
+const INSTANCES_MAX: NonZeroU32 = NonZeroU32::MIN.saturating_add(255);
 
 /// Number of faults after which a plugin isn't called any more. One that loops would take its whole time limit for each eviction.
 const FAULTS_MAX: u64 = 100;
@@ -115,7 +115,7 @@ fn start(module: Arc<dyn Module>, kind: PolicyKind, faults: Arc<Faults>) -> Gues
 fn judge(module: &dyn Module, running: &mut Option<Box<dyn Instance>>, round: &mut EvictionRound) -> Result<(), Fault> {
     let mut instance = match running.take() {
         Some(instance) => instance,
-        None => module.instantiate(TenantId::new(0))?,
+        None => module.instantiate()?,
     };
     instance.evict(round)?;
     *running = Some(instance);
