@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use futures::FutureExt;
 use futures::channel::oneshot;
 
 use crate::Network;
@@ -59,7 +60,9 @@ impl<P: Ord + Copy + Send + 'static> Lobby<P> {
         let (party, (sender, evicted)) = (party.into(), oneshot::channel());
         let number = self.lock().add(party, sender);
         let lobby = self.clone();
-        seat.take(Taken::new(evicted, move || lobby.lock().release(party, number)));
+        seat.take(Taken::new(evicted.map(drop), move || {
+            lobby.lock().release(party, number)
+        }));
     }
 
     /// Lets other tasks run if many evicted connections are still open. For loops that accept connections, which could otherwise use up all

@@ -1,6 +1,5 @@
 //! Seat of one connection in a lobby. Guarantees that the seat is free again when the connection has left or ended.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -8,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use futures::FutureExt;
-use futures::channel::oneshot;
+use futures::future::{BoxFuture, Fuse, FusedFuture};
 
 /// Seat of a connection, which becomes free when the last clone is dropped. The default is in no lobby, and is never evicted.
 #[derive(Clone, Default)]
@@ -16,11 +15,16 @@ pub struct Seat(Arc<Mutex<Option<Taken>>>);
 
 /// Seat as its lobby has given it out.
 pub(crate) struct Taken {
-    evicted: oneshot::Receiver<Infallible>,
+    evicted: Fuse<BoxFuture<'static, ()>>,
     release: Box<dyn Fn() + Send>,
 }
 
 impl Seat {
+    /// Returns a seat in the lobby of another process. The future resolves at the eviction, and is dropped when the seat becomes free.
+    pub fn elsewhere(evicted: impl Future<Output = ()> + Send + 'static) -> Self {
+        Self(Arc::new(Mutex::new(Some(Taken::new(evicted, || ())))))
+    }
+
     /// Frees the seat, because the connection has logged in. It isn't evicted after that.
     pub fn leave(&self) {
         *self.lock() = None;
@@ -28,10 +32,11 @@ impl Seat {
 
     /// Ready when the connection was evicted, and must be closed. Wakes only the task that has polled last.
     pub fn poll_evicted(&self, cx: &mut Context<'_>) -> Poll<()> {
-        let mut taken = self.lock();
-        taken
-            .as_mut()
-            .map_or(Poll::Pending, |taken| taken.evicted.poll_unpin(cx).map(drop))
+        match &mut *self.lock() {
+            Some(taken) if taken.evicted.is_terminated() => Poll::Ready(()),
+            Some(taken) => taken.evicted.poll_unpin(cx),
+            None => Poll::Pending,
+        }
     }
 
     /// Runs a future of the connection. `None`: the connection was evicted first.
@@ -64,8 +69,8 @@ impl fmt::Debug for Seat {
 }
 
 impl Taken {
-    pub(crate) fn new(evicted: oneshot::Receiver<Infallible>, release: impl Fn() + Send + 'static) -> Self {
-        let release = Box::new(release);
+    pub(crate) fn new(evicted: impl Future<Output = ()> + Send + 'static, release: impl Fn() + Send + 'static) -> Self {
+        let (evicted, release) = (evicted.boxed().fuse(), Box::new(release));
         Self { evicted, release }
     }
 }

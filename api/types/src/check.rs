@@ -3,7 +3,7 @@
 use crate::{GroupId, NodeId, StreamId};
 
 /// Part of the clients' path, as one data node sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum Check {
     /// The host of the URLs accepts connections.
     Url,
@@ -20,7 +20,7 @@ pub enum Check {
 }
 
 /// Check that fails at present.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct FailedCheck {
     /// Subject of the check.
     pub check: Check,

@@ -7,7 +7,7 @@ use std::fmt;
 const PER_LOSS: u64 = 1_000_000_000;
 
 /// Number of a stream's ownership. Every fence begins the next epoch, and calls of older epochs are refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Epoch(u64);
 
 impl Epoch {

@@ -15,7 +15,7 @@ const NANOS_PER_MILLI: u64 = 1_000_000;
 
 /// Length of a lease in milliseconds, never zero: the time for which an owner may answer clients after it sent a request that the log
 /// confirmed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct LeaseLength(NonZeroU32);
 
 impl LeaseLength {

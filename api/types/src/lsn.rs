@@ -9,7 +9,7 @@ use std::num::NonZeroU64;
 /// Position of a record in a stream (log sequence number). The first record has position 1, and there are no gaps.
 ///
 /// A position is therefore also a count: the record at 17 is the seventeenth.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Lsn(NonZeroU64);
 
 impl Lsn {

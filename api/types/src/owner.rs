@@ -11,7 +11,7 @@ use crate::NodeId;
 ///
 /// A restarted node has lost the records whose outcome it did not know, so it must not be mistaken for its predecessor.
 /// Every Append, Renew and Release carries this number, and the log compares it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Incarnation(NonZeroU64);
 
 impl Incarnation {
@@ -37,7 +37,7 @@ impl fmt::Display for Incarnation {
 }
 
 /// Writer of a stream, as named by a fence: a node and its incarnation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Owner {
     /// Data node.
     pub node: NodeId,

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use crate::GroupId;
 
 /// Id of a stream: the ordered records of one shard. A stream never moves to another group, and its id is never reused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct StreamId {
     group: GroupId,
     number: u32,

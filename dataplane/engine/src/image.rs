@@ -88,7 +88,7 @@ pub enum Mode {
 }
 
 /// Counters since the image was created, or since [`Image::forget_stats`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
 pub struct Stats {
     /// Lookups of reads that found their key.
     pub hits: u64,

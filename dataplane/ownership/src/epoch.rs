@@ -79,9 +79,13 @@ impl OwnedEpoch {
         self.has_lapsed.swap(false, Ordering::AcqRel)
     }
 
+    /// Returns the end of the lease, or `None` before its start.
+    pub fn lease_end(&self) -> Option<BootTime> {
+        self.lease_start().map(|from| from.saturating_add(self.length))
+    }
+
     fn is_live(&self, now: BootTime) -> bool {
-        self.lease_start()
-            .is_some_and(|from| now < from.saturating_add(self.length))
+        self.lease_end().is_some_and(|end| now < end)
     }
 
     /// Returns the next renewal request, and whether to wake the owner: it gets no other notification that the log doesn't answer.

@@ -168,7 +168,7 @@ pub struct Sending {
 }
 
 /// Measurements of the owner of an epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct MeasuredOwner {
     /// Remaining time of the lease.
     pub lease_left: Duration,

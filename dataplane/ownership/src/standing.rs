@@ -6,7 +6,7 @@ use std::time::Duration;
 pub const STALENESS_MAX: Duration = Duration::from_secs(10);
 
 /// State of a replica, which determines the commands that it executes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Standing {
     /// The replica loads its data, or waits until the leases of earlier owners have expired. It refuses all commands on data.
     Loading,

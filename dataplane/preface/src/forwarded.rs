@@ -37,7 +37,7 @@ const OVER_LIMIT_IDS: [u8; 3] = [0xe3, 0, 56];
 const PROOF_BYTES: usize = 32;
 
 /// Header of a connection from a forwarding node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Header {
     /// Addresses of the client. `None`: the connection carries the heartbeats of the sender.
     pub forwarded: Option<Forwarded>,
@@ -62,7 +62,7 @@ impl std::fmt::Debug for PeerKey {
 }
 
 /// Addresses of a forwarded client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Forwarded {
     /// Address of the client.
     pub client: SocketAddr,
@@ -73,7 +73,7 @@ pub struct Forwarded {
 }
 
 /// Service for which a client is forwarded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Purpose {
     /// The client came by the URL, and needs the primary.
     Primary,
@@ -97,7 +97,7 @@ impl Forwarded {
 }
 
 /// Random id of a forwarding process. Another one after each start, and never shown to clients.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct ForwarderId(pub u64);
 
 impl Header {

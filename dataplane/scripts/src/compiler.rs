@@ -11,7 +11,7 @@ use std::time::Instant;
 use mlua::Error;
 
 pub use self::frame::serve_compilations;
-pub use self::pool::CompilerPool;
+pub use self::pool::{CompilerPool, CompilerProcess, CompilerProcesses, LARGE_BYTES, USUAL_BYTES};
 use crate::syntax;
 
 /// Maximum length of code, in bytes. Dense code of this length exceeds the compiler's memory: that takes up to 300 times as much.
@@ -25,6 +25,9 @@ const OPTIMIZATION_LEVEL: u8 = 0;
 pub trait Compiler: Send + Sync + fmt::Debug {
     /// Returns the bytecode for code of at most [`CODE_BYTES_MAX`]. Blocks the thread, until the deadline at most.
     fn compile(&self, code: &[u8], deadline: Instant) -> Result<Vec<u8>, CompileError>;
+
+    /// Frees what has not been used for a while. Should be called every few seconds, or more often.
+    fn tidy(&self) {}
 }
 
 /// Error of a [`Compiler`].

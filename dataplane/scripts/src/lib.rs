@@ -26,7 +26,10 @@ mod syntax;
 mod tests;
 
 pub use answer::Answer;
-pub use compiler::{CODE_BYTES_MAX, CompileError, CompileInProcess, Compiler, CompilerPool, serve_compilations};
+pub use compiler::{
+    CODE_BYTES_MAX, CompileError, CompileInProcess, Compiler, CompilerPool, CompilerProcess, CompilerProcesses,
+    LARGE_BYTES, USUAL_BYTES, serve_compilations,
+};
 pub use error::{ScriptError, Stopped};
 pub use header::{Flags, HeaderError};
 pub use host::Host;

@@ -12,7 +12,6 @@
 
 mod bulletin;
 mod changes;
-mod crashes;
 mod desired;
 mod desired_file;
 mod fetch;
@@ -29,20 +28,19 @@ mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::fmt;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use std::{fmt, io};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use prometheus::Registry;
 use tenure_log::EngineVersion;
 use tenure_tenant::messages::Refused;
-use tenure_tenant::process::CrashFile;
 use tenure_types::{BootTime, Host, NodeId};
 use tenure_wire::control_v1::{self as wire, Desired, DesiredChange};
 use tokio::sync::watch;
@@ -50,7 +48,6 @@ use tonic::transport::Channel;
 use tracing::{debug, error, warn};
 
 use self::bulletin::users_generation;
-use self::crashes::Unreported;
 use self::desired::{Converted, convert};
 pub use self::desired_file::{DesiredFile, DesiredFileError};
 use self::fetch::Source;
@@ -109,7 +106,6 @@ pub struct Control {
     source: watch::Sender<Option<Source>>,
     /// Last error for each module that couldn't be fetched.
     fetch_errors: Mutex<BTreeMap<ModuleId, String>>,
-    crashes: Unreported,
     usage: Usage,
 }
 
@@ -207,7 +203,6 @@ impl Control {
             modules: None,
             source,
             fetch_errors: Mutex::default(),
-            crashes: Unreported::default(),
         }
     }
 
@@ -218,12 +213,6 @@ impl Control {
             modules: Some(modules),
             ..self
         }
-    }
-
-    /// Reports the crashes in this file. The code that they blame doesn't run until the control plane has answered.
-    pub fn with_crashes(self, file: CrashFile) -> io::Result<Self> {
-        let crashes = Unreported::read(file)?;
-        Ok(Self { crashes, ..self })
     }
 
     /// Applies the stored desired state and all new ones, and holds a session with the control plane over one of these channels at a time.
@@ -379,7 +368,6 @@ impl Control {
         for Refused { cluster, reason, .. } in &refused {
             warn!(cluster = %cluster.name, reason, "ignoring an invalid part of the desired state");
         }
-        self.crashes.turn_off(&mut layout);
         let whole = refused.iter().filter(|refused| refused.plugin.is_none());
         let unchanged: BTreeSet<_> = whole.map(|refused| refused.cluster.clone()).collect();
         let missing = self.find_modules(&mut layout, &mut refused).await;
@@ -536,7 +524,7 @@ impl Received {
 }
 
 impl Introduction {
-    fn hello(&self, engine_version: EngineVersion, crashes: Vec<wire::Crash>, generation: u64) -> wire::Hello {
+    fn hello(&self, engine_version: EngineVersion, generation: u64) -> wire::Hello {
         let port_range = |ports: &RangeInclusive<u16>| wire::PortRange {
             first: u32::from(*ports.start()),
             last: u32::from(*ports.end()),
@@ -551,7 +539,7 @@ impl Introduction {
             memory_bytes: self.memory_bytes,
             engine_version: engine_version.get().into(),
             metrics: self.metrics.map_or_else(String::new, |address| address.to_string()),
-            crashes,
+            crashes: Vec::new(),
             generation: Some(generation),
         }
     }

@@ -1,40 +1,65 @@
-//! Entrances of the replicas of this node, at which the gateway and the shared port offer their clients.
-//! Guarantees that no client is lost while its replica is dormant or becomes dormant: an offer starts the replica, and waits for it.
+//! Entrances of the replicas of this node, at which the ports offer their clients.
+//! Guarantees that no client is lost while its replica is dormant or becomes dormant: an offer starts the replica, and waits for it. A
+//! client keeps a seat in the node's lobby until its tenant says that it has logged in or left.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::FutureExt;
-use tenure_tenant::messages::{Declined, Handed, Offer, Reply};
-use tenure_types::StreamId;
+use tenure_lobby::{Lobby, Replayed, Seat};
+use tenure_tenant::messages::{Handed, Offer, Reply, reply};
+use tenure_types::{StreamId, TenantId};
 use tokio::sync::{Notify, watch};
 
-use crate::tenants::Running;
+use crate::tenants::{Probation, Running, Tenants};
 
 /// Entrances of all replicas. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Entrances(Arc<Mutex<BTreeMap<StreamId, Way>>>);
 
-/// State of a replica, and the request to start it.
-type Way = (watch::Receiver<Option<Running>>, Arc<Notify>);
+/// State of a replica, and the way to start it.
+type Way = (watch::Receiver<Option<Running>>, Arc<Needed>);
 
 /// Entrance of one replica. Closed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Entrance {
     stream: StreamId,
-    /// `None` while the replica is dormant.
+    /// `None` while the replica is dormant, or waits for its process.
     running: watch::Sender<Option<Running>>,
-    /// Notified when the replica has to start.
-    pub(crate) needed: Arc<Notify>,
+    pub(crate) needed: Arc<Needed>,
     all: Entrances,
+}
+
+/// Request to start a replica.
+#[derive(Debug)]
+pub(crate) struct Needed {
+    pub(crate) now: Notify,
+    /// Permit of the client that asks, if its tenant had no process.
+    probation: Mutex<Option<Probation>>,
+    tenant: TenantId,
+    tenants: Arc<Tenants>,
+}
+
+/// Replica that has accepted a client.
+#[derive(Debug)]
+pub(crate) struct Accepted {
+    way: Reply<Handed>,
+    lobby: Lobby,
+    source: IpAddr,
 }
 
 impl Entrances {
     /// Opens the entrance of a dormant replica. The stream must have no other one.
-    pub(crate) fn open(&self, stream: StreamId) -> Entrance {
-        let ((running, state), needed) = (watch::channel(None), Arc::default());
-        self.lock().insert(stream, (state, Arc::clone(&needed)));
-        let all = self.clone();
+    pub(crate) fn open(&self, stream: StreamId, tenant: TenantId, tenants: &Arc<Tenants>) -> Entrance {
+        let needed = Arc::new(Needed {
+            now: Notify::new(),
+            probation: Mutex::default(),
+            tenant,
+            tenants: Arc::clone(tenants),
+        });
+        let ((running, state), all) = (watch::channel(None), self.clone());
+        lock(&self.0).insert(stream, (state, Arc::clone(&needed)));
         Entrance {
             stream,
             running,
@@ -45,39 +70,72 @@ impl Entrances {
 
     /// Whether a replica of this stream takes offers.
     pub(crate) fn has(&self, stream: StreamId) -> bool {
-        self.lock().contains_key(&stream)
+        lock(&self.0).contains_key(&stream)
     }
 
-    /// Offers a client to a replica. Returns the channel for its socket, or `None` if it is refused.
-    pub(crate) async fn offer(&self, offer: Offer) -> Option<Reply<Handed>> {
-        let (mut state, needed) = self.lock().get(&offer.stream)?.clone();
+    /// Offers a client to a replica. Returns `None` if it is refused.
+    pub(crate) async fn offer(&self, offer: Offer) -> Option<Accepted> {
+        let (mut state, needed) = lock(&self.0).get(&offer.stream)?.clone();
+        let (tenants, source) = (&needed.tenants, offer.source());
         loop {
-            // Notify while the state is borrowed, so that no stale start request remains after a start.
-            let running = state.borrow_and_update().clone().ok_or_else(|| needed.notify_one());
-            match running {
-                Ok(running) => match running.link.tenant.offer(offer).await {
-                    Ok(way) => return Some(way),
-                    Err(Declined::Refused) => return None,
-                    Err(Declined::Ended) => state.changed().await.ok()?,
-                },
-                Err(()) => {
-                    state.changed().await.ok()?;
-                    // Still dormant: its start has failed.
-                    state.borrow().as_ref()?;
+            let running = state.borrow_and_update().clone();
+            if let Some(running) = running {
+                if let Some(way) = running.link.offer(offer).await {
+                    let lobby = tenants.process.lobby.clone();
+                    return Some(Accepted { way, lobby, source });
+                }
+                // A replica that has ended has told so before it dropped its offers.
+                running.ended.now_or_never()?;
+                state.changed().await.ok()?;
+                continue;
+            }
+            let mut probation = None;
+            if !tenants.runs(needed.tenant) {
+                tokio::select! {
+                    admitted = tenants.services.strangers.admit(source) => probation = Some(admitted?),
+                    changed = state.changed() => { changed.ok()?; continue }
                 }
             }
+            // Notify while the state is borrowed, so that no stale start request remains after a start.
+            match &*state.borrow_and_update() {
+                Some(_) => continue,
+                None => {
+                    let mut held = lock(&needed.probation);
+                    *held = held.take().or(probation);
+                    needed.now.notify_one();
+                }
+            }
+            state.changed().await.ok()?;
+            // Still dormant: its start has failed.
+            state.borrow().as_ref()?;
         }
     }
+}
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<StreamId, Way>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+impl Accepted {
+    /// Hands the socket over. The client's seat moves to the lobby, if it isn't there. `is_open` is dropped when the connection has ended.
+    pub(crate) fn hand(self, socket: Replayed<TcpStream>, seat: Seat, is_open: Option<Reply<()>>) {
+        let (held, has_left) = reply();
+        self.lobby.reseat(&seat, self.source);
+        self.way.send(Handed {
+            socket: socket.stream.into(),
+            received: socket.received,
+            seat: held,
+            is_open,
+        });
+        tokio::spawn(async move { seat.unless_evicted(has_left).await });
     }
 }
 
 impl Entrance {
-    /// Returns the replica, or `None` while it is dormant.
+    /// Returns the replica, or `None` while it doesn't run.
     pub(crate) fn running(&self) -> Option<Running> {
         self.running.borrow().clone()
+    }
+
+    /// Takes the permit of the client for which the replica starts.
+    pub(crate) fn take_probation(&self) -> Option<Probation> {
+        lock(&self.needed.probation).take()
     }
 
     /// Notes that the replica has started, or that it has ended or could not be started.
@@ -85,13 +143,18 @@ impl Entrance {
         let has_started = running.is_some();
         self.running.send_replace(running);
         if has_started {
-            self.needed.notified().now_or_never();
+            self.needed.now.notified().now_or_never();
+            self.take_probation();
         }
     }
 }
 
 impl Drop for Entrance {
     fn drop(&mut self) {
-        self.all.lock().remove(&self.stream);
+        lock(&self.all.0).remove(&self.stream);
     }
+}
+
+fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -99,14 +99,14 @@ impl Gateway {
         runtime: Handle,
         origin: Origin,
         watchers: &Arc<Watchers>,
-        pools: &Pools,
+        (pools, lobby): (&Pools, &Lobby),
         is_cut_off: watch::Receiver<bool>,
     ) -> Self {
         let forwarding = Forwarding {
             origin: Arc::new(origin),
             arriving: Arc::default(),
             destinations: Destinations::new(watchers, pools, is_cut_off),
-            lobby: pools.lobby.clone(),
+            lobby: lobby.clone(),
             closer: pools.closer.sibling(),
             load_balancers: watch::Sender::default(),
             counters: Arc::default(),

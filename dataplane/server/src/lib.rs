@@ -1,10 +1,10 @@
 //! Data node: hosts the replicas that the control plane assigns to it, forwards clients to their primaries, and reports.
 //! Guarantees that it serves without the control plane, and never waits for a tenant. Leaves to [`tenure_tenant`] all that runs for one
-//! tenant, and to the caller the log (a [`tenure_log::Log`]) and the clock.
+//! tenant, in a process of its own, and to the caller the log (a [`tenure_log::Log`]), the clock, and the start of processes.
 //!
 //! ```text
-//!   control plane ◀─▶ Control ──layout──▶ DataNode ──▶ Tenants ══ orders, notices ══ one Tenant each
-//!          clients ──▶ Gateway, shared port ──▶ Entrances ──┘
+//!   control plane ◀─▶ Control ──layout──▶ DataNode ──▶ Tenants ══ orders, notices ══ one process each
+//!          clients ──▶ Gateway, other ports ──▶ Entrances ──┘
 //! ```
 //!
 //! A module imports only those after it. `cargo xtask verify` checks that.
@@ -15,7 +15,7 @@
 //! metrics, probe, gateway, entrances       # the ports
 //! tenants                                  # all orders and notices
 //! reports, room, plugins, user_changes     # services for tenants
-//! layout, task, generated
+//! process, layout, task, generated
 //! ```
 
 mod control;
@@ -27,6 +27,7 @@ mod metrics;
 mod node;
 mod plugins;
 mod probe;
+mod process;
 mod reports;
 mod room;
 mod task;
@@ -41,9 +42,7 @@ pub use layout::{
 pub use metrics::Measurer;
 pub use node::{DataNode, DataNodeOptions, LogFactory, LogFactoryError, StartError};
 pub use plugins::{ModuleReader, PluginReport};
+pub use process::{Child, InProcess, Launcher, Program, ServeSnapshot};
 pub use tenure_ownership::Standing;
 pub use tenure_tenant::messages::{Loading, LogLine, PluginStats, Refused, ReplicaReport};
-pub use tenure_tenant::process::{
-    CrashFile, PluginHostFactory, Reading, Snapshot, Snapshots, SnapshotsError, TooLarge,
-};
-pub use tenure_tenant::{VOCABULARY, waits};
+pub use tenure_tenant::{Parts, VOCABULARY, waits};

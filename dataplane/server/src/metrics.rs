@@ -13,13 +13,14 @@ mod plugins;
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use futures::future::BoxFuture;
 use prometheus::{IntCounterVec, IntGauge, IntGaugeVec, Opts, PullingGauge, Registry};
 use tenure_ownership::{MeasuredOwner, Standing};
 use tenure_tenant::REDIS_VERSION;
-use tenure_tenant::messages::{CommandTotals, Measured, Reason};
+use tenure_tenant::messages::{CommandTotals, Reason};
 use tenure_types::StreamId;
 
 use self::families::{Families, Family, Label, Series, counter, gauge, histogram};
@@ -27,7 +28,7 @@ pub(crate) use self::gateway::register_gateway;
 pub(crate) use self::lobby::register_lobby;
 pub(crate) use self::plugins::register_plugins;
 use crate::layout::ClusterLayout;
-use crate::tenants::Tenants;
+use crate::tenants::{Failure, MeasuredShard as Measured, Services, Tenants};
 
 /// Labels of every series of a shard.
 const SHARD_LABELS: &[Label<Measured>] = &[
@@ -363,10 +364,12 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
     ),
 ];
 
-/// Replica that sleeps without a worker.
+/// Replica without a worker.
 #[derive(Debug)]
 pub(crate) struct Dormant {
     pub(crate) stream: StreamId,
+    /// Whether it sleeps. Otherwise it waits for the next process of its tenant.
+    pub(crate) is_up: bool,
     pub(crate) cluster: Arc<ClusterLayout>,
     pub(crate) shard: String,
 }
@@ -379,12 +382,12 @@ const DORMANT: Families<Dormant> = Families {
         ("shard", |shard| shard.shard.clone()),
     ],
     names: &[
-        gauge("redis_up", "", |_, to| to.add(1.0)),
+        gauge("redis_up", "", |shard, to| to.add(u8::from(shard.is_up).into())),
         gauge("redis_instance_info", "", |shard, to| {
             to.add_info(&shard.cluster, false)
         }),
-        gauge("tenure_standing", "", |_, to| {
-            to.add_with(&[("standing", "asleep")], 1.0)
+        gauge("tenure_standing", "", |shard, to| {
+            to.add_with(&[("standing", if shard.is_up { "asleep" } else { "loading" })], 1.0)
         }),
     ],
 };
@@ -479,7 +482,7 @@ pub struct Measurer {
     silent: IntGauge,
     stuck: IntGaugeVec,
     memory_bytes: IntGaugeVec,
-    reloads: IntCounterVec,
+    restarts: IntCounterVec,
 }
 
 /// Latest measurements.
@@ -505,12 +508,12 @@ impl Measurer {
         )?;
         let help = "Threads of a tenant that have been busy with one request for more than 10 s.";
         let stuck = IntGaugeVec::new(Opts::new("tenure_workers_stuck", help), &["tenant"])?;
-        let help = "Memory that the threads of a tenant hold, including the gaps between its keys.";
+        let help = "Memory that the process of a tenant holds, including the gaps between its keys.";
         let memory_bytes = IntGaugeVec::new(Opts::new("tenure_workers_memory_bytes", help), &["tenant"])?;
-        let help = "Times that a thread of a tenant had to load its shards again, because the node lacked memory.";
-        let reloads = IntCounterVec::new(Opts::new("tenure_workers_reloads_total", help), &["tenant"])?;
+        let help = "Times that the process of a tenant has failed and was started again, by reason.";
+        let restarts = IntCounterVec::new(Opts::new("tenure_tenant_restarts_total", help), &["tenant", "reason"])?;
         registry.register(Box::new(memory_bytes.clone()))?;
-        registry.register(Box::new(reloads.clone()))?;
+        registry.register(Box::new(restarts.clone()))?;
         registry.register(Box::new(stuck.clone()))?;
         registry.register(Box::new(count.clone()))?;
         registry.register(Box::new(silent.clone()))?;
@@ -538,34 +541,44 @@ impl Measurer {
             silent,
             stuck,
             memory_bytes,
-            reloads,
+            restarts,
         })
     }
 
-    /// Measures all shards. Waits a second at most, and omits the shards of workers that don't answer by then.
+    /// Measures all shards. Omits the shards of workers that don't answer within a second.
     pub async fn measure(&self) {
         // Listed before and after, because a replica may pass between its worker and the node meanwhile.
         let mut dormant = (self.dormant)().await;
-        let workers = match self.tenants.upgrade() {
-            Some(tenants) => tenants.measure().await,
-            None => Vec::new(),
+        let (tenants, restarts) = match self.tenants.upgrade() {
+            Some(tenants) => (tenants.measure().await, tenants.restarts()),
+            None => Default::default(),
         };
-        let silent = workers.iter().filter(|worker| worker.replicas.is_none()).count();
-        self.count.set(i64::try_from(workers.len()).unwrap_or(i64::MAX));
-        self.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));
+        dormant.extend((self.dormant)().await);
+        let gauge = |value: usize| i64::try_from(value).unwrap_or(i64::MAX);
+        let workers = || tenants.iter().flat_map(|tenant| &tenant.workers);
+        self.count.set(gauge(workers().count()));
+        self.silent
+            .set(gauge(workers().filter(|replicas| replicas.is_none()).count()));
         self.stuck.reset();
         self.memory_bytes.reset();
-        self.reloads.reset();
-        for worker in &workers {
-            let tenant = [&worker.tenant_name];
-            let bytes = i64::try_from(worker.memory_bytes).unwrap_or(i64::MAX);
-            self.stuck.with_label_values(&tenant).add(worker.is_stuck.into());
-            self.memory_bytes.with_label_values(&tenant).add(bytes);
-            self.reloads.with_label_values(&tenant).inc_by(worker.reloads);
+        self.restarts.reset();
+        let none = tenants.iter().map(|tenant| (&tenant.name, [0; 3]));
+        for (tenant, counts) in none.chain(restarts.iter().map(|tenant| (&tenant.tenant_name, tenant.counts))) {
+            for (reason, count) in Failure::KINDS.into_iter().zip(counts) {
+                self.restarts.with_label_values(&[tenant, reason]).inc_by(count);
+            }
         }
-        let measured = Vec::from_iter(workers.into_iter().filter_map(|worker| worker.replicas).flatten());
-        let mut streams = BTreeSet::from_iter(measured.iter().map(|shard| shard.report.stream));
-        dormant.extend((self.dormant)().await);
+        for tenant in &tenants {
+            let bytes = i64::try_from(tenant.memory_bytes).unwrap_or(i64::MAX);
+            self.stuck
+                .with_label_values(&[&tenant.name])
+                .add(gauge(tenant.stuck_workers));
+            self.memory_bytes.with_label_values(&[&tenant.name]).add(bytes);
+        }
+        let workers = tenants.into_iter().flat_map(|tenant| tenant.workers);
+        let mut measured = Vec::from_iter(workers.flatten().flatten());
+        let mut streams = BTreeSet::new();
+        measured.retain(|shard| streams.insert(shard.report.stream));
         dormant.retain(|shard| streams.insert(shard.stream));
         // A panic can't leave a part of the measurements behind, because they are replaced as a whole.
         *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = (measured, dormant);
@@ -576,6 +589,31 @@ impl fmt::Debug for Measurer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Measurer").finish_non_exhaustive()
     }
+}
+
+/// Registers the metrics of the compilers of scripts.
+pub(crate) fn register_compilers(registry: &Registry, services: Arc<Services>) -> Result<(), prometheus::Error> {
+    const COMPILERS: Families<Arc<Services>> = Families {
+        labels: &[],
+        names: &[
+            counter(
+                "tenure_script_compilations_total",
+                "Scripts, libraries and strings of loadstring that were given to a compiler, by result.",
+                |node, to| {
+                    let results = ["compiled", "invalid", "too-complex", "timeout", "unavailable"];
+                    for (result, count) in results.into_iter().zip(&node.compilers.results) {
+                        to.add_with(&[("result", result)], count.load(Ordering::Relaxed) as f64);
+                    }
+                },
+            ),
+            counter(
+                "tenure_script_compiler_starts_total",
+                "Processes that were started to compile scripts.",
+                |node, to| to.add(node.compilers.starts.load(Ordering::Relaxed) as f64),
+            ),
+        ],
+    };
+    COMPILERS.register(registry, move |families| families.show(std::slice::from_ref(&services)))
 }
 
 /// Registers the metrics of a node with a control plane.

@@ -1,8 +1,8 @@
-//! Data node: one or more threads for each tenant, with its replicas, and a few threads for all tenants: one for traffic to the log, one
-//! for lease renewals, and some that forward clients to other nodes.
+//! Data node: a process for each tenant, with its replicas, and a few threads for all tenants: one for traffic to the log, one for lease
+//! renewals, one that starts processes and reads snapshots, and some that accept clients and forward them to other nodes.
 //! Guarantees that the node hosts its newest layout as far as possible, and that a change of the layout disturbs nothing else. When the
 //! node stops or a replica is removed, executed writes are acknowledged and the epoch is released, so that the next owner doesn't have to
-//! wait. Leaves to the caller the log, the clock, the compiler of scripts and signals.
+//! wait. Leaves to the caller the log, the clock, the programs of its children, and signals.
 
 mod apply;
 mod dormant;
@@ -25,15 +25,13 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use prometheus::Registry;
+use tenure_lobby::Lobby;
 use tenure_log::{EngineVersion, Log};
 use tenure_ownership::ENGINE_VERSION;
-use tenure_scripts::Compiler;
 use tenure_tenant::forwarded::ForwarderId;
-use tenure_tenant::messages::{Figures, LogLine, ReplicaReport};
+use tenure_tenant::messages::{LogLine, ReplicaReport, Settings};
 use tenure_tenant::observe::observe_all;
-use tenure_tenant::process::{
-    Clocks, DEMOTE_AFTER, Heaps, Ids, PluginHostFactory, Pools, Process, Settings, Snapshots,
-};
+use tenure_tenant::process::{Clocks, Pools, Seeds};
 use tenure_types::{Clock, FailedCheck, LeaseLength, NodeId, StreamId};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
@@ -45,6 +43,7 @@ use crate::gateway::{Gateway, Origin};
 use crate::metrics::{self, Measurer};
 use crate::plugins::{Attached, ModuleReader, PluginReport, PluginService};
 use crate::probe::{Path, Probes};
+use crate::process::{Launcher, Process, ServeSnapshot};
 use crate::reports::Reports;
 use crate::task::Task;
 use crate::tenants::{Services, Tenants};
@@ -56,7 +55,7 @@ pub type LogFactory = Arc<dyn Fn(&Handle, &Handle) -> Result<Arc<dyn Log>, LogFa
 /// Error of a [`LogFactory`].
 pub type LogFactoryError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Timeout for workers when the node stops. Longer than a shard waits for its verdicts and for the answer to its release.
+/// Timeout for tenants when the node stops. Longer than a shard waits for its verdicts and for the answer to its release.
 const STOP_TIMEOUT: Duration = Duration::from_secs(11);
 
 /// Timeout for the removal of a replica whose stream is needed by another one. Longer than a removal may take.
@@ -78,20 +77,20 @@ pub struct DataNodeOptions {
     pub listen: IpAddr,
     /// Availability zone of the node. Reported by INFO, for clients that read in their own zone. Default none. Since 0.1.
     pub zone: Arc<str>,
-    /// Maximum number of connections of all tenants. Each needs a file descriptor. Default 10,000. Since 0.1.
+    /// Maximum number of connections that the node forwards, and of those of each tenant. Each needs a file descriptor. Default 10,000.
     pub connections_max: usize,
-    /// Maximum memory for the connections of all tenants: incomplete requests, queued transactions and unread replies. Default 1 GiB.
-    /// Since 0.1.
+    /// Maximum memory for the connections of a tenant: incomplete requests, queued transactions and unread replies. Default 1 GiB.
     pub clients_memory_bytes_max: usize,
     /// Memory for the reservations of replicas. One that is asleep wakes only if it fits. Default: no limit. Since 0.1.
     pub memory_bytes: u64,
-    /// Maximum memory of all tenants together, as jemalloc counts it. Above it, the tenant that is furthest beyond its reservation loads
-    /// its shards again. Default: no limit. Since 0.1.
-    pub tenants_memory_bytes_max: usize,
+    /// Maximum memory of the processes of all tenants together. Above it, the one that is furthest beyond its reservation is started
+    /// again. Default: no limit.
+    pub tenants_memory_bytes_max: u64,
     /// Maximum time that a reply waits for the log before its connection is closed. Default 10 s. Since 0.1.
     pub reply_deadline: Duration,
-    /// Processor time that a stuck thread may use before it gets the lowest priority. Default 60 s. Since 0.1.
-    pub demote_after: Duration,
+    /// Time after which the process of a tenant that is stuck is started again. Default 60 s: far more than a command takes on the largest
+    /// values, which the next process would meet in the log.
+    pub end_after: Duration,
     /// Engine version of the records that the node writes, and the newest that it reads. Default: the newest one. Other values are only for
     /// tests of upgrades. Since 0.1.
     pub engine_version: EngineVersion,
@@ -113,9 +112,9 @@ impl DataNodeOptions {
             connections_max: 10_000,
             clients_memory_bytes_max: 1 << 30,
             memory_bytes: u64::MAX,
-            tenants_memory_bytes_max: usize::MAX,
+            tenants_memory_bytes_max: u64::MAX,
             reply_deadline: Duration::from_secs(10),
-            demote_after: DEMOTE_AFTER,
+            end_after: Duration::from_secs(60),
             engine_version: ENGINE_VERSION,
             seed,
         }
@@ -140,13 +139,13 @@ pub struct DataNode {
     /// Plugins of the hosted clusters, also those that don't run.
     plugins: watch::Sender<Vec<Arc<Attached>>>,
     pub(crate) plugin_service: Arc<PluginService>,
-    /// Closed after a stop, when all workers have ended.
-    workers_alive: mpsc::Receiver<Infallible>,
+    /// Closed after a stop, when the processes of all tenants have ended.
+    tenants_alive: mpsc::Receiver<Infallible>,
     removal_timeout: Duration,
     gateway: Arc<Gateway>,
     probes: Probes,
-    /// Dropped after the workers, which need the log until they have ended.
-    _services: [Service; 3],
+    /// Dropped after the tenants, which need the log until they have ended.
+    _services: [Service; 4],
 }
 
 impl fmt::Debug for DataNode {
@@ -164,12 +163,13 @@ impl DataNode {
         options: DataNodeOptions,
         clock: Arc<dyn Clock>,
         log: LogFactory,
-        snapshots: Option<Arc<dyn Snapshots>>,
-        compiler: Arc<dyn Compiler>,
-        plugin_host: PluginHostFactory,
+        snapshots: Option<ServeSnapshot>,
+        launcher: Arc<dyn Launcher>,
     ) -> Result<Self, StartError> {
         let (for_data, for_leases) = (Service::start("log")?, Service::start("leases")?);
+        let for_children = Service::start("children")?;
         let for_clients = Service::start_parallel("gateway", gateway_threads())?;
+        let (connections_max, clients_memory_bytes_max) = (options.connections_max, options.clients_memory_bytes_max);
         let process = Process {
             settings: Settings {
                 node: options.node,
@@ -177,38 +177,41 @@ impl DataNode {
                 workers: options.workers,
                 lease: options.lease,
                 reply_deadline: options.reply_deadline,
-                demote_after: options.demote_after,
                 engine_version: options.engine_version,
+                connections_max,
+                clients_memory_bytes_max,
             },
+            end_after: options.end_after,
             clock: Clocks::new(clock),
             log: log(for_data.runtime(), for_leases.runtime()).map_err(StartError::Log)?,
             snapshots,
-            compiler,
-            plugin_host,
-            supervisor: for_leases.runtime().clone(),
-            pools: Pools::new(options.connections_max, options.clients_memory_bytes_max),
-            heaps: Heaps::default(),
-            ids: Ids::new(options.seed),
+            launcher,
+            for_log: for_data.runtime().clone(),
+            for_children: for_children.runtime().clone(),
+            pools: Pools::new(connections_max, clients_memory_bytes_max),
+            lobby: Lobby::new(Pools::seats(connections_max, clients_memory_bytes_max)),
+            seeds: Seeds::new(options.seed),
         };
-        let (runtime, (alive, workers_alive)) = (for_clients.runtime().clone(), mpsc::channel(1));
+        let (runtime, (alive, tenants_alive)) = (for_clients.runtime().clone(), mpsc::channel(1));
         let tenants = Tenants::new(process, Services::new(runtime.clone(), options.memory_bytes), alive);
         tenants.change_platform(|platform| platform.durable_copies = options.durable_copies);
-        let every = options.lease.as_duration() / 6;
-        for_leases.run(&tenants, move |tenants| async move { tenants.renew_all(every).await });
+        let every = tenants.process.tick_interval();
+        for_leases.run(&tenants, |tenants| async move { tenants.renew_all().await });
         for_leases.run(&tenants, move |tenants| {
             let (log, watchers) = (Arc::clone(&tenants.process.log), Arc::clone(&tenants.services.watchers));
             observe_all(log, watchers, move || tenants.process.clock.boot(), every)
         });
         let bytes_max = options.tenants_memory_bytes_max;
-        for_data.run(&tenants.process, move |process| async move {
-            process.heaps.limit(bytes_max).await
-        });
+        for_children.run(
+            &tenants,
+            move |tenants| async move { tenants.limit_memory(bytes_max).await },
+        );
         let (entrances, id) = (Entrances::default(), ForwarderId(options.seed));
         let gateway = Arc::new(Gateway::new(
             runtime,
             Origin::new(options.node, options.listen, id, tenants.platform(), entrances.clone()),
             &tenants.services.watchers,
-            &tenants.process.pools,
+            (&tenants.process.pools, &tenants.process.lobby),
             tenants.users_lease.losses(),
         ));
         for_clients.run(&gateway, |gateway| gateway.observe());
@@ -224,11 +227,11 @@ impl DataNode {
             hosted,
             plugins: watch::Sender::default(),
             plugin_service: Arc::default(),
-            workers_alive,
+            tenants_alive,
             removal_timeout: REMOVAL_TIMEOUT,
             gateway,
             probes: Probes::default(),
-            _services: [for_data, for_leases, for_clients],
+            _services: [for_data, for_leases, for_clients, for_children],
         })
     }
 
@@ -288,7 +291,8 @@ impl DataNode {
         let report = move || Some(reported(&plugins.borrow(), &*tenants.upgrade()?));
         metrics::register_plugins(registry, move || report().unwrap_or_default())?;
         metrics::register_gateway(registry, Arc::clone(self.gateway.counters()))?;
-        metrics::register_lobby(registry, self.tenants.process.pools.lobby.clone())?;
+        metrics::register_lobby(registry, self.tenants.process.lobby.clone())?;
+        metrics::register_compilers(registry, Arc::clone(&self.tenants.services))?;
         let hosted = Arc::downgrade(&self.hosted);
         let dormant = Arc::new(move || dormant::list(hosted.clone()).boxed());
         Measurer::register(Arc::downgrade(&self.tenants), dormant, registry)
@@ -385,13 +389,11 @@ impl DataNode {
         self.gateway.close_ports().await;
         self.tenants.stop();
         self.hosted.lock().await.close_ports();
-        // Nothing is ever sent. The channel closes when all workers have ended.
-        let workers = tokio::time::timeout(STOP_TIMEOUT, self.workers_alive.recv());
-        let ((), ended) = tokio::join!(self.gateway.stop(), workers);
+        // Nothing is ever sent. The channel closes when the processes of all tenants have ended.
+        let tenants = tokio::time::timeout(STOP_TIMEOUT, self.tenants_alive.recv());
+        let ((), ended) = tokio::join!(self.gateway.stop(), tenants);
         if ended.is_err() {
-            tracing::warn!("a worker did not stop in time, exiting without it");
-            // Its tenant won't end, and so not send the rest by itself.
-            self.tenants.count(Figures::Usage);
+            tracing::warn!("a tenant did not stop in time, its process ends with the node");
         }
     }
 }
@@ -402,9 +404,6 @@ fn gateway_threads() -> usize {
 }
 
 fn reported(plugins: &[Arc<Attached>], tenants: &Tenants) -> Vec<PluginReport> {
-    if !plugins.is_empty() {
-        tenants.count(Figures::Plugins);
-    }
     let now = tenants.process.clock.boot();
     let in_use = plugins.iter().filter(|plugin| plugin.is_in_use(plugins));
     in_use.map(|plugin| plugin.report(now)).collect()

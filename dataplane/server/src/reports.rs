@@ -5,12 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tenure_ownership::Standing;
-use tenure_tenant::Undelivered;
 use tenure_tenant::messages::{Refused, ReplicaReport};
 use tenure_types::StreamId;
 use tokio::sync::watch;
 
 use crate::layout::ClusterName;
+
+/// Trouble of a replica whose worker or process is stuck.
+#[derive(Debug, thiserror::Error)]
+#[error("the tenant's process on this node doesn't answer: it is frozen, or busy with one request")]
+pub(crate) struct Stuck;
 
 /// Newest report of each replica on a node.
 #[derive(Debug, Default)]
@@ -58,6 +62,11 @@ impl Reports {
         let all = self.lock();
         let running = all.running.get(&stream);
         running.is_some_and(|report| report.standing == Standing::Primary && !all.stuck.contains(&stream))
+    }
+
+    /// Whether a replica that doesn't run is asleep, and not waiting for its process.
+    pub(crate) fn is_asleep(&self, stream: StreamId) -> bool {
+        (self.lock().dormant.get(&stream)).is_none_or(|report| report.standing == Standing::Asleep)
     }
 
     /// Sets the report of a replica that is becoming dormant, unless it was removed meanwhile.
@@ -140,17 +149,13 @@ impl Reports {
 }
 
 impl All {
-    /// Returns the report of a stream. A stuck worker may never complete a removal, so that counts as complete: the port is closed, and no
-    /// lease is renewed.
+    /// Returns the report of a stream. A removal that a stuck worker can't complete counts as complete: the port is closed, no lease is
+    /// renewed, and the process is about to be ended.
     fn get(&self, stream: StreamId, wanted: &BTreeMap<StreamId, ClusterName>) -> Option<ReplicaReport> {
         match self.running.get(&stream) {
             Some(report) if self.stuck.contains(&stream) => Some(ReplicaReport {
                 standing: Standing::Lapsed,
-                trouble: Some(Refused::new(
-                    wanted.get(&stream)?.clone(),
-                    Some(stream),
-                    &Undelivered::Stuck,
-                )),
+                trouble: Some(Refused::new(wanted.get(&stream)?.clone(), Some(stream), &Stuck)),
                 ..report.clone()
             }),
             Some(report) => Some(report.clone()),

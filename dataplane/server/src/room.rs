@@ -48,6 +48,13 @@ impl Room {
         fits
     }
 
+    /// Returns the sum of the reservations that these replicas hold.
+    pub(crate) fn held_bytes<'s>(&self, streams: impl Iterator<Item = &'s StreamId>) -> u64 {
+        let all = self.lock();
+        let held = streams.filter_map(|stream| all.get(stream)).filter(|own| own.is_held);
+        held.map(|own| own.bytes).fold(0, u64::saturating_add)
+    }
+
     /// Frees the reservation of a replica that has fallen asleep.
     pub(crate) fn free(&self, stream: StreamId) {
         self.lock().entry(stream).and_modify(|own| own.is_held = false);

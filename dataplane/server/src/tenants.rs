@@ -1,31 +1,47 @@
-//! Tenants that have a replica running on this node, and the way of all orders to them.
-//! Guarantees that a tenant exists until its last replica has ended, and that it has the newest facts of the node from its start. Never waits
-//! for a tenant, except to measure it. Leaves to [`inbox`] their notices, and to `node` what they host.
+//! Tenants that have a replica running on this node, each in a process of its own.
+//! Guarantees that a process exists until its last replica has ended, and that it has the newest facts of the node from its start. One that
+//! has failed is started again after a pause that grows. Never waits for a tenant, except to measure it. Leaves to `node` what they host.
+//!
+//! ```text
+//!   Link ──orders──▶ process ──notices, calls to the log──▶ Inbox ──▶ Services of the node
+//!                       ▲
+//!                  supervise: starts it, ends it, and then ends its replicas
+//! ```
 
+mod compilers;
 mod inbox;
+mod link;
+mod log_calls;
+mod memory;
 mod renewals;
+mod strangers;
+mod supervisor;
 mod users_lease;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::net::TcpListener;
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use futures::FutureExt;
 use futures::future::join_all;
-use tenure_tenant::messages::{Amounts, Cluster, Figures, MeasuredWorker, NewReplica, Order, Platform, Unused};
-use tenure_tenant::process::Process;
-use tenure_tenant::{Tenant, Undelivered, UsersLease};
+use tenure_tenant::UsersLease;
+use tenure_tenant::messages::{Amounts, Order, Platform};
 use tenure_types::{StreamId, TenantId, TenantLoad};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 
-use self::inbox::Inbox;
 pub(crate) use self::inbox::Services;
+pub(crate) use self::link::{Confirmed, Ended, Ending, Link, MeasuredShard, MeasuredTenant, Running};
+#[cfg(test)]
+pub(crate) use self::strangers::PROCESSES_MAX as STRANGERS_MAX;
+pub(crate) use self::strangers::Probation;
+pub(crate) use self::supervisor::{Failure, Restarts};
 use crate::layout::ClusterLayout;
 use crate::plugins::Attached;
-use crate::task::Task;
+use crate::process::Process;
+use crate::reports::Stuck;
 
 /// Running tenants of a node.
+#[derive(Debug)]
 pub(crate) struct Tenants {
     pub(crate) process: Arc<Process>,
     pub(crate) services: Arc<Services>,
@@ -35,100 +51,81 @@ pub(crate) struct Tenants {
     all: Mutex<All>,
 }
 
+#[derive(Debug)]
 struct All {
     running: BTreeMap<TenantId, Weak<Link>>,
-    /// Sender of which each tenant has a clone until its threads have ended. `None` once the node stops.
+    /// Tenants whose processes have failed lately.
+    restarts: BTreeMap<TenantId, Restarts>,
+    /// Sender of which each process has a clone until it has ended. `None` once the node stops.
     alive: Option<mpsc::Sender<Infallible>>,
 }
 
-/// Tenant, as the node has it. Stops when this is dropped.
-#[derive(Debug)]
-pub(crate) struct Link {
-    pub(crate) tenant: Tenant,
-    inbox: Arc<Inbox>,
-    _observing: Task,
+/// Reason why a tenant gets no order about a replica or a cluster. The node may repeat it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Undelivered {
+    #[error("{Stuck}")]
+    Stuck,
+    #[error("the tenant's process is busy, retrying")]
+    Busy,
+    #[error("the tenant's process on this node starts again after a pause")]
+    Restarting(#[source] Failure),
+    #[error("could not open sockets for the tenant's process")]
+    Sockets(#[from] io::Error),
 }
-
-/// Replica that a tenant has got.
-#[derive(Debug, Clone)]
-pub(crate) struct Running {
-    pub(crate) link: Arc<Link>,
-    pub(crate) ended: Ended,
-}
-
-/// End of a replica. Fails unless it was unused.
-pub(crate) type Ended = futures::future::Shared<oneshot::Receiver<Unused>>;
 
 impl Tenants {
-    /// Begins without tenants. `alive` closes after a [stop](Self::stop), when all of their threads have ended.
+    /// Begins without tenants. `alive` closes after a [stop](Self::stop), when all of their processes have ended.
     pub(crate) fn new(process: Process, services: Services, alive: mpsc::Sender<Infallible>) -> Arc<Self> {
-        let (running, alive) = (BTreeMap::new(), Some(alive));
+        let all = All {
+            running: BTreeMap::new(),
+            restarts: BTreeMap::new(),
+            alive: Some(alive),
+        };
         Arc::new(Self {
             process: Arc::new(process),
             services: Arc::new(services),
             users_lease: UsersLease::default(),
             platform: watch::Sender::default(),
-            all: Mutex::new(All { running, alive }),
+            all: Mutex::new(all),
         })
     }
 
-    /// Starts a replica, and before that its tenant if it has no other.
+    /// Starts a replica, and before that the process of its tenant if it has no other. `probation`: if that is only for a stranger.
     pub(crate) fn host(
-        &self,
+        self: &Arc<Self>,
         (layout, plugins): (&Arc<ClusterLayout>, &[Arc<Attached>]),
         stream: StreamId,
-        listener: Option<Arc<TcpListener>>,
         is_resting: bool,
+        probation: Option<Probation>,
     ) -> Result<Running, Undelivered> {
-        let (link, (ended, has_ended)) = (self.start(layout.tenant)?, oneshot::channel());
-        link.tenant.send(Order::Host(NewReplica {
-            stream,
-            cluster: link.cluster(layout, plugins),
-            listener,
-            is_resting,
-            ended,
-        }))?;
-        let ended = has_ended.shared();
-        // A replica that is being removed still needs its lease.
-        let kept = Arc::clone(&link);
-        self.services.runtime.spawn(ended.clone().map(move |_| drop(kept)));
-        Ok(Running { link, ended })
+        let mut all = self.lock();
+        let link = match all.running.get(&layout.tenant).and_then(Weak::upgrade) {
+            Some(link) => link,
+            None => {
+                let alive = all.alive.clone().ok_or(Undelivered::Busy)?;
+                all.restarts.get(&layout.tenant).map_or(Ok(()), Restarts::check_pause)?;
+                let link = supervisor::start(self, layout, probation, alive)?;
+                link.orders.send(Order::Platform(Arc::clone(&self.platform.borrow())));
+                link.tick(Vec::new(), &self.users_lease);
+                all.running.insert(layout.tenant, Arc::downgrade(&link));
+                link
+            }
+        };
+        // Still locked, so that no replica follows the order to stop.
+        all.alive.as_ref().ok_or(Undelivered::Busy)?;
+        link.host((layout, plugins), stream, is_resting)
     }
 
-    fn start(&self, id: TenantId) -> Result<Arc<Link>, Undelivered> {
-        let mut all = self.lock();
-        let alive = all.alive.clone().ok_or(Undelivered::Busy)?;
-        if let Some(link) = all.running.get(&id).and_then(Weak::upgrade) {
-            return Ok(link);
-        }
-        let inbox = Inbox::new(id, Arc::clone(&self.services), alive);
-        let (receiver, watcher) = (Arc::clone(&inbox), Arc::clone(&inbox.watcher));
-        let notices = Arc::new(move |notice| receiver.receive(notice));
-        let link = Arc::new_cyclic(|link: &Weak<Link>| {
-            let link = link.clone();
-            let observing = async move {
-                // There is no news before the tenant has a replica.
-                while let (news, Some(link)) = (watcher.news().await, link.upgrade()) {
-                    link.tell(Order::Observed(news));
-                }
-            };
-            Link {
-                tenant: Tenant::new(id, Arc::clone(&self.process), notices),
-                inbox,
-                _observing: Task(self.process.supervisor.spawn(observing)),
-            }
-        });
-        link.tell(Order::Platform(Arc::clone(&self.platform.borrow())));
-        link.tell(Order::UsersLease(self.users_lease.term()));
-        all.running.insert(id, Arc::downgrade(&link));
-        Ok(link)
+    /// Whether a tenant has a process.
+    pub(crate) fn runs(&self, tenant: TenantId) -> bool {
+        (self.lock().running.get(&tenant)).is_some_and(|link| link.strong_count() > 0)
     }
 
     /// Stops all replicas, and starts none any more.
     pub(crate) fn stop(&self) {
         let mut all = self.lock();
         all.alive = None;
-        all.links().iter().for_each(|link| link.tell(Order::Stop));
+        all.links().iter().for_each(|link| link.orders.send(Order::Stop));
     }
 
     /// Returns the facts about the platform, as they change.
@@ -142,7 +139,7 @@ impl Tenants {
         change(&mut platform);
         if platform != **self.platform.borrow() {
             let platform = Arc::new(platform);
-            let tell = |link: &Arc<Link>| link.tell(Order::Platform(Arc::clone(&platform)));
+            let tell = |link: &Arc<Link>| link.orders.send(Order::Platform(Arc::clone(&platform)));
             all.links().iter().for_each(tell);
             self.platform.send_replace(platform);
         }
@@ -150,8 +147,7 @@ impl Tenants {
 
     /// Returns the load of each tenant on this node.
     pub(crate) fn loads(&self) -> Vec<TenantLoad> {
-        let links = self.count(Figures::Load);
-        links.iter().filter_map(|link| link.inbox.load()).collect()
+        self.links().iter().filter_map(|link| link.inbox.load()).collect()
     }
 
     /// Replaces the loads of the tenants on the other nodes.
@@ -162,28 +158,25 @@ impl Tenants {
         }
         for link in self.links() {
             let elsewhere = by_tenant.remove(&link.inbox.tenant.get());
-            link.tell(Order::Loads(elsewhere.unwrap_or_default()));
+            link.set_loads_elsewhere(elsewhere.unwrap_or_default());
         }
     }
 
     /// Returns the usage since the last call, also that of tenants that have ended.
     pub(crate) fn collect_usage(&self) -> Vec<(StreamId, Amounts)> {
-        self.count(Figures::Usage);
         self.services.take_usage()
     }
 
-    /// Requests figures from all tenants, and returns those.
-    pub(crate) fn count(&self, figures: Figures) -> Vec<Arc<Link>> {
-        let links = self.links();
-        links.iter().for_each(|link| link.tell(Order::Count(figures)));
-        links
+    /// Measures all tenants. Takes two seconds at most.
+    pub(crate) async fn measure(&self) -> Vec<MeasuredTenant> {
+        join_all(self.links().iter().map(|link| link.measure())).await
     }
 
-    /// Measures the workers of all tenants. Takes a second at most.
-    pub(crate) async fn measure(&self) -> Vec<MeasuredWorker> {
-        let links = self.links();
-        let measured = join_all(links.iter().map(|link| link.tenant.measure())).await;
-        measured.into_iter().flatten().collect()
+    /// Returns the failures of the tenants that have had any lately.
+    pub(crate) fn restarts(&self) -> Vec<Restarts> {
+        let restarts = &mut self.lock().restarts;
+        restarts.retain(|_, restarts| restarts.is_recent());
+        restarts.values().cloned().collect()
     }
 
     pub(crate) fn links(&self) -> Vec<Arc<Link>> {
@@ -199,25 +192,5 @@ impl All {
     fn links(&mut self) -> Vec<Arc<Link>> {
         self.running.retain(|_, link| link.strong_count() > 0);
         self.running.values().filter_map(Weak::upgrade).collect()
-    }
-}
-
-impl Link {
-    /// Changes a cluster of the tenant. Afterwards no request runs with an earlier configuration.
-    pub(crate) fn configure(&self, layout: &Arc<ClusterLayout>, plugins: &[Arc<Attached>]) -> Result<(), Undelivered> {
-        self.tenant.send(Order::Configure(self.cluster(layout, plugins)))
-    }
-
-    fn cluster(&self, layout: &Arc<ClusterLayout>, plugins: &[Arc<Attached>]) -> Cluster {
-        self.inbox.expect_news_of(plugins);
-        Cluster {
-            layout: Arc::clone(layout),
-            plugins: plugins.iter().map(|plugin| plugin.for_tenant()).collect(),
-        }
-    }
-
-    /// Sends an order that needs no worker, and so can't fail.
-    fn tell(&self, order: Order) {
-        let _ = self.tenant.send(order);
     }
 }

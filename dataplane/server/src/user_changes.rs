@@ -3,7 +3,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use tenure_tenant::messages::{ChangeError, Reply};
+use tenure_tenant::messages::{ChangeError, Protobuf};
 use tenure_wire::control_v1::{UserChange, UserChanged};
 use tonic::Code;
 use tonic::transport::Channel;
@@ -20,19 +20,13 @@ impl UserChanges {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = channel;
     }
 
-    /// Requests a change, for as long as the tenant waits for the answer.
+    /// Requests a change.
     pub(crate) fn request(
         &self,
         change: UserChange,
-        mut reply: Reply<Result<UserChanged, ChangeError>>,
-    ) -> impl Future<Output = ()> + use<> {
+    ) -> impl Future<Output = Result<Protobuf<UserChanged>, ChangeError>> + use<> {
         let channel = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        async move {
-            tokio::select! {
-                answer = call(channel, change) => drop(reply.send(answer)),
-                () = reply.closed() => {}
-            }
-        }
+        async move { call(channel, change).await.map(Protobuf) }
     }
 }
 

@@ -1,5 +1,6 @@
-//! Resources that all tenants of a node share: connections, the memory that these use, and that of writes on their way to the log.
-//! Guarantees that no tenant takes all of them. A tenant may use up to 80 % of what other tenants leave, so there is always some left for
+//! Resources of a process: connections, the memory that these use, and that of writes on their way to the log.
+//! Guarantees that no tenant takes all of them where several share a process, as they do the forwarded connections of a node.
+//! A tenant may use up to 80 % of what other tenants leave, so there is always some left for
 //! others (A. K. Choudhury and E. L. Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches", IEEE/ACM Transactions on
 //! Networking, 1998). Connections that have not logged in belong to no tenant: they share a lobby.
 
@@ -9,7 +10,7 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use tenure_lobby::{Closer, Lobby};
+use tenure_lobby::Closer;
 use tenure_types::TenantId;
 use tokio::sync::Semaphore;
 
@@ -141,7 +142,7 @@ impl Drop for Share {
     }
 }
 
-/// Pools of a node.
+/// Pools of a process.
 #[derive(Debug, Clone)]
 pub struct Pools {
     /// Connections of clients that have logged in, and between nodes.
@@ -150,8 +151,6 @@ pub struct Pools {
     pub memory_bytes: Arc<Pool>,
     /// Effects that were applied to an image and have no verdict of the log yet.
     uncommitted_bytes: Arc<Pool>,
-    /// Connections that have not logged in, on all ports, by source address.
-    pub lobby: Lobby,
     /// Connections that have ended, and whose clients may still send.
     pub closer: Closer,
 }
@@ -194,16 +193,19 @@ const SEATS_MIN: usize = 16;
 const SEATS_MAX: usize = 8192;
 
 impl Pools {
-    /// Creates the pools. The lobby gets a sixteenth of the connections, as long as they need no more than half as much memory again.
-    /// As many connections may linger. Uncommitted effects get half as much memory, too.
-    pub fn new(connections_max: usize, memory_bytes_max: usize) -> Self {
+    /// Returns the number of seats in the lobby: a sixteenth of the connections, as long as they need no more than half as much memory again.
+    pub fn seats(connections_max: usize, memory_bytes_max: usize) -> usize {
         let seats = (connections_max / 16).min(memory_bytes_max / 2 / SEAT_BYTES);
-        let seats = seats.clamp(SEATS_MIN, SEATS_MAX);
+        seats.clamp(SEATS_MIN, SEATS_MAX)
+    }
+
+    /// Creates the pools, without the connections in the lobby. As many may linger. Uncommitted effects get half as much memory again.
+    pub fn new(connections_max: usize, memory_bytes_max: usize) -> Self {
+        let seats = Self::seats(connections_max, memory_bytes_max);
         Self {
             connections: Pool::new(connections_max.saturating_sub(2 * seats), CONNECTIONS_GUARANTEED),
             memory_bytes: Pool::new(memory_bytes_max, MEMORY_BYTES_GUARANTEED),
             uncommitted_bytes: Pool::new(memory_bytes_max / 2, UNCOMMITTED_BYTES_GUARANTEED),
-            lobby: Lobby::new(seats),
             closer: Closer::new(seats),
         }
     }
@@ -262,7 +264,6 @@ impl Pools {
             connections: Pool::new(connections, 0),
             memory_bytes: Pool::new(memory_bytes, 0),
             uncommitted_bytes: Pool::new(memory_bytes / 2, 0),
-            lobby: Lobby::new(Self::TEST_SEATS),
             closer: Closer::new(Self::TEST_SEATS),
         }
     }

@@ -11,6 +11,8 @@ use tenure_ownership::AtomicTime;
 use tenure_types::{BootTime, Clock, WallTime};
 use tracing::warn;
 
+use crate::messages::Jumps;
+
 /// Maximum difference between two readings that doesn't count as a jump.
 const JUMP_MAX_MILLIS: u64 = 100;
 
@@ -20,7 +22,7 @@ const DRIFT_MILLIS: u64 = 10;
 /// Time until data follows a new time of day. A time server corrects a wrong step within minutes.
 const HOLD: Duration = Duration::from_secs(600);
 
-/// Clocks of a node, shared by its threads.
+/// Clocks of a process, shared by its threads.
 pub struct Clocks {
     clock: Arc<dyn Clock>,
     /// Time of day minus time since boot at the last reading, in milliseconds.
@@ -55,6 +57,26 @@ impl Clocks {
             jumped_at: AtomicTime::default(),
             jumping: Mutex::new(()),
         })
+    }
+
+    /// Creates the clocks of a process that a node has started.
+    pub(crate) fn after(jumps: Jumps, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let clocks = Self::new(clock);
+        clocks.offset_millis.store(jumps.offset_millis, Ordering::Release);
+        (clocks.correction_millis).store(jumps.correction_millis, Ordering::Release);
+        clocks.jumped_at.set(jumps.jumped_at);
+        clocks
+    }
+
+    /// Returns the jumps so far.
+    pub fn jumps(&self) -> Jumps {
+        self.read();
+        let _unchanged = self.jumping.lock().unwrap_or_else(PoisonError::into_inner);
+        Jumps {
+            offset_millis: self.offset_millis.load(Ordering::Acquire),
+            correction_millis: self.correction_millis.load(Ordering::Acquire),
+            jumped_at: self.jumped_at.get(),
+        }
     }
 
     /// Returns the time since boot. Notices no jump, so this is not enough to check a lease.

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tenure_types::StreamId;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
-use crate::messages::{Handed, Offer, Reply};
+use crate::messages::{Handed, Offer, Reply, reply};
 
-/// Maximum number of offers that wait for a replica. More wait in the gateway.
-const OFFERS_MAX: usize = 64;
+/// Maximum number of offers that wait for a replica. More than a lobby has seats, so that only a replica that is stuck refuses any.
+const OFFERS_MAX: usize = 16_384;
 
 /// Offer that waits for its answer. Dropping it refuses the client.
 #[derive(Debug)]
@@ -33,11 +33,11 @@ pub(crate) struct Entrance {
 }
 
 impl Offered {
-    /// Accepts the client. Returns `None` if the gateway has given up.
+    /// Accepts the client. Returns `None` if the node has given up.
     pub(crate) async fn accept(self) -> Option<Handed> {
-        let (sender, handed) = oneshot::channel();
-        self.accepted.send(sender).ok()?;
-        handed.await.ok()
+        let (way, handed) = reply();
+        self.accepted.send(way);
+        handed.await
     }
 }
 
@@ -50,11 +50,10 @@ impl Entrances {
         Entrance { offers, stream, all }
     }
 
-    /// Offers a client to a replica. Returns the channel for its socket, or `None` if it is refused.
-    pub(crate) async fn offer(&self, offer: Offer) -> Option<Reply<Handed>> {
-        let (offers, (accepted, answer)) = (self.lock().get(&offer.stream)?.clone(), oneshot::channel());
-        offers.send(Box::new(Offered { offer, accepted })).await.ok()?;
-        answer.await.ok()
+    /// Offers a client to a replica. Refuses it if there is none.
+    pub(crate) fn offer(&self, offer: Offer, accepted: Reply<Reply<Handed>>) {
+        let offers = self.lock().get(&offer.stream).cloned();
+        let _ = offers.map(|offers| offers.try_send(Box::new(Offered { offer, accepted })));
     }
 
     /// Closes the entrance of a replica that is being removed, whose thread may be stuck.

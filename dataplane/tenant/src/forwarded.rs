@@ -9,7 +9,8 @@
 //!                                     ASKING, with sleep or readers     ──▶  ◀── ALIVE
 //! ```
 //!
-//! A replica in the same process gets the header as an [`Offer`](crate::messages::Offer), and then the socket of the client itself.
+//! The replica's node reads the header. The replica gets it as an [`Offer`](crate::messages::Offer), and then the socket. A replica
+//! on the forwarding node gets the socket of the client itself.
 
 use std::io;
 use std::time::Duration;

@@ -12,9 +12,10 @@ use tenure_types::{
 };
 
 pub use self::users::Users;
+use crate::encodings::json;
 
 /// Identifier of a cluster.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct ClusterName {
     /// Tenant that owns the cluster.
     pub tenant: TenantId,
@@ -33,7 +34,7 @@ impl ClusterName {
 }
 
 /// Cluster of a tenant.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ClusterLayout {
     /// Name, unique within the tenant.
     pub name: String,
@@ -42,12 +43,15 @@ pub struct ClusterLayout {
     /// Name of the tenant, for metrics. Its id if the name is unknown.
     pub tenant_name: String,
     /// Settings of the tenant.
+    #[serde(with = "json")]
     pub tenant_spec: TenantSpec,
     /// Seed for the hashes of keys. The same on all nodes, and never shown to clients.
     pub seed: u64,
     /// Users that can log in.
+    #[serde(with = "json")]
     pub users: Users,
     /// Settings.
+    #[serde(with = "json")]
     pub spec: ClusterSpec,
     /// Certificate for clients. `None`: no TLS, for development only.
     pub tls: Option<ServerCertificate>,
@@ -63,11 +67,12 @@ pub struct ClusterLayout {
 }
 
 /// Replacement of the shards of a cluster (the parents) by new ones (the children), which inherit their data.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Resharding {
     /// New shards, which together have each slot exactly once.
     pub children: Vec<ShardLayout>,
     /// Settings of the children.
+    #[serde(with = "json")]
     pub spec: ClusterSpec,
     /// Whether the owner of the first parent is ordered to seal.
     pub is_sealing: bool,
@@ -94,7 +99,7 @@ pub struct PluginLayout {
 }
 
 /// TLS certificate of a cluster, as PEM.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ServerCertificate {
     /// Certificate with its intermediate certificates.
     pub certificate_pem: String,
@@ -115,7 +120,7 @@ pub(crate) fn limit(value: u64) -> usize {
 }
 
 /// Shard: a set of slots, stored in one stream of the log.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ShardLayout {
     /// Name, such as `0001`.
     pub name: String,
@@ -135,7 +140,7 @@ pub struct ShardLayout {
 }
 
 /// Range of slots, both ends included.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct SlotRange {
     /// First slot.
     pub first: u16,
@@ -144,7 +149,7 @@ pub struct SlotRange {
 }
 
 /// Replica of a shard on a node.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct ReplicaLayout {
     /// Node id.
     pub node: NodeId,
@@ -284,7 +289,7 @@ impl ClusterLayout {
     }
 
     /// Returns the stream of the replica whose address this one takes over at the switch.
-    pub(crate) fn predecessor_of(&self, stream: StreamId, node: NodeId) -> Option<StreamId> {
+    pub fn predecessor_of(&self, stream: StreamId, node: NodeId) -> Option<StreamId> {
         let mut children = self.resharding.as_ref()?.children.iter();
         children
             .any(|child| child.stream == stream)

@@ -33,7 +33,7 @@ struct RenewedEpoch {
     /// Thread of the owner.
     thread: Arc<Pulse>,
     wake_owner: Arc<Notify>,
-    /// Time of its first renewal. Answers to earlier ones were meant for an earlier owner.
+    /// Time of the first request to renew it. Answers to renewals that were sent earlier were meant for an earlier owner.
     first_sent: Option<BootTime>,
 }
 
@@ -58,30 +58,28 @@ impl Leases {
         owned
     }
 
-    /// Asks the node to renew all epochs once.
+    /// Asks the node to renew all epochs at its next ticks.
     pub(crate) fn renew(&self, node: &Node, clocks: &Clocks) {
-        // Read the clocks before the call is sent: the leases count from here.
-        let (sent, mut renewals) = (clocks.read().boot, Vec::new());
+        // Reading the clocks notices a jump before the renewals are sent. Otherwise they would not count.
+        let (now, mut renewals) = (clocks.read().boot, Vec::new());
         self.lock().retain(|_, epoch| {
             let Some(owned) = epoch.owned.upgrade() else {
                 return false;
             };
-            if !epoch.thread.is_stuck(sent) {
-                let (renewal, wakes_owner) = owned.renewal(sent);
+            if !epoch.thread.is_stuck(now) {
+                let (renewal, wakes_owner) = owned.renewal(now);
                 if wakes_owner {
                     epoch.wake_owner.notify_one();
                 }
-                epoch.first_sent.get_or_insert(sent);
-                renewals.push(renewal);
+                epoch.first_sent.get_or_insert(now);
+                renewals.push((renewal, owned.lease_end()));
             }
             true
         });
-        if !renewals.is_empty() {
-            node.tell(Notice::Renew(sent, renewals));
-        }
+        node.tell(Notice::Renew(renewals));
     }
 
-    /// Processes the answer to a renewal. `sent`: the time before it was requested.
+    /// Processes the answer to a renewal. `sent`: a time before the node sent it.
     pub(crate) fn on_answer(&self, sent: BootTime, RenewAnswer { renew, outcome }: RenewAnswer, clocks: &Clocks) {
         if let Some(epoch) = self.lock().get(&renew.stream)
             && epoch.first_sent.is_some_and(|first| first <= sent)

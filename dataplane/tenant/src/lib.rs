@@ -1,7 +1,7 @@
-//! One tenant on a data node: its workers, with their replicas, connections, commands, scripts and plugins.
+//! Process of one tenant on a data node: its workers, with their replicas, connections, commands, scripts and plugins.
 //! Guarantees that a reply leaves only after everything that it depends on is committed, and that nothing is read after the end of the
-//! lease. Leaves to the node what is hosted, the ports, the control plane and other tenants. The two talk in [`messages`], and share
-//! nothing else but their [`process`].
+//! lease. Leaves to the node what is hosted, the ports, the log, the object store, the control plane and other tenants. The two share
+//! nothing but [`messages`].
 //!
 //! ```text
 //!   socket ─▶ TLS ─▶ Connection ─▶ Session ─▶ Turn ─▶ Image        one thread for a shard: no locks, no other thread
@@ -13,16 +13,16 @@
 //! A module imports only those after it. `cargo xtask verify` checks that.
 //!
 //! ```modules
-//! tenant, worker                                      # orders of the node, and the threads that execute them
+//! program, tenant, worker                             # orders of the node, and the threads that execute them
 //! listener, connection, commands, session             # the way of a request
 //! replica + relay                                     # a shard, and its links to other replicas
 //! frontend, plugin, scripts                           # what the clients of an address share
 //! tracking, pubsub, statistics, output, access
-//! process, client, topology, tls, entrance
-//! meter, watchdog, heap, leases, observe, node        # what the node renews, watches and collects
-//! budget, quota, crash, clocks, snapshots, batches
+//! process, remote, client, topology, tls, entrance
+//! meter, leases, observe, node                        # what the node renews, watches and collects
+//! budget, quota, clocks, snapshots, batches
 //! messages, layout                                    # plain data
-//! forwarded, sockets, command_name, background
+//! forwarded, sockets, command_name, background, encodings
 //! ```
 
 mod access;
@@ -34,11 +34,10 @@ mod clocks;
 mod command_name;
 mod commands;
 mod connection;
-mod crash;
+mod encodings;
 mod entrance;
 pub mod forwarded;
 mod frontend;
-mod heap;
 pub mod layout;
 mod leases;
 mod listener;
@@ -49,9 +48,11 @@ pub mod observe;
 mod output;
 mod plugin;
 pub mod process;
+mod program;
 mod pubsub;
 mod quota;
 mod relay;
+mod remote;
 mod replica;
 mod scripts;
 mod session;
@@ -64,13 +65,12 @@ pub mod testing;
 mod tls;
 mod topology;
 mod tracking;
-mod watchdog;
 mod worker;
 
 pub use batches::Batches;
 pub use commands::{VOCABULARY, waits};
 pub use node::{LeaseState, UsersLease};
-pub use tenant::{Tenant, Undelivered};
+pub use program::{Parts, run};
 pub use tls::{UnusableCertificate, check_certificate};
 
 /// Redis version that clients are told: the one whose commands are supported.

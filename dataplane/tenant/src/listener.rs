@@ -1,10 +1,10 @@
-//! Ways into the replica that serves an address: its port if it has one, and its entrance.
+//! Way into the replica that serves an address: takes the clients that the node offers.
 //!
-//! Guarantees that every new connection is accepted, and has a seat in the node's lobby until its login. Handshakes have a timeout. Errors
-//! of `accept` never cause a busy loop. After a stop it accepts no more connections, sends its clients away, and ends once they have left.
-//! Data nodes, and nobody else, can name the client whose connection they forward. Every socket of a client lingers after its end.
+//! Guarantees that a connection keeps its seat in the node's lobby until its login, and that handshakes have a timeout. After a stop it
+//! accepts no more connections, sends its clients away, and ends once they have left. Data nodes, and nobody else, can name the client whose
+//! connection they forward. Every socket of a client lingers after its end.
 //!
-//! Leaves to `Connection`: everything after the handshake. Leaves to the caller: the port, and how long a stop may take.
+//! Leaves to `Connection`: everything after the handshake. Leaves to the node: the ports. Leaves to the caller: how long a stop may take.
 
 mod certificate;
 mod heartbeats;
@@ -12,8 +12,7 @@ mod heartbeats;
 mod tests;
 
 use std::cell::{Cell, RefCell};
-use std::convert::Infallible;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
@@ -22,10 +21,10 @@ use std::time::Duration;
 
 use rustls::ServerConfig;
 use rustls_pki_types::CertificateDer;
-use tenure_lobby::{Closer, Lingering, Lobby, Replayed, Seat};
+use tenure_lobby::{Closer, Lingering, Replayed, Seat};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{oneshot, watch};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -38,18 +37,18 @@ use crate::access::Context;
 use crate::client::{Client, ClientIds, Endpoint, Via};
 use crate::connection::{Buffers, Connection, TOO_MANY_CLIENTS};
 use crate::entrance::{Entrance, Offered};
-use crate::forwarded::{ACCEPTED, Forwarded, ForwarderId, Header, Purpose, read_header};
+use crate::forwarded::{ForwarderId, Header, Purpose};
 use crate::frontend::Change;
-use crate::messages::Reason;
+use crate::messages::{Offer, Reason, Reply};
 use crate::node::Node;
 use crate::replica::Incumbent;
 use crate::session::Table;
-use crate::sockets::{HANDSHAKE_TIMEOUT, HEADER_TIMEOUT, pause_after, prepared};
+use crate::sockets::HANDSHAKE_TIMEOUT;
 
 /// Timeout of sending the error to a client that is refused.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Port that serves a replica to clients. Runs in a [`tokio::task::LocalSet`].
+/// Server of the clients at one address. Runs in a [`tokio::task::LocalSet`].
 pub(crate) struct Listener {
     pub(crate) replica: Incumbent,
     /// Port of the successor, served once that takes over the address.
@@ -62,8 +61,6 @@ pub(crate) struct Listener {
     /// Shared by all replicas of a cluster on a worker.
     pub(crate) tls: Rc<TlsSettings>,
     pub(crate) node: Arc<Node>,
-    /// Shared by all ports of a process.
-    pub(crate) lobby: Lobby,
     pub(crate) closer: Closer,
 }
 
@@ -101,41 +98,26 @@ struct Arrival {
     /// Verified certificate of the client.
     certificate: Option<CertificateDer<'static>>,
     seat: Seat,
-    /// Held for the gateway of this node, if it has handed the socket over.
-    is_open: Option<oneshot::Sender<Infallible>>,
+    /// Held for the gateway of this node, if the socket comes from there.
+    is_open: Option<Reply<()>>,
 }
 
-/// Ways by which clients come.
+/// Way by which the clients of one replica come.
 pub(crate) struct Port {
-    pub(crate) listener: Option<TcpListener>,
     pub(crate) entrance: Entrance,
-    /// Gets the entrance when the replica has slept for a while without a connection. The listener has closed its port then.
+    /// Gets the entrance when the replica has slept for a while without a connection.
     pub(crate) on_unused: Option<Box<dyn Fn(Entrance)>>,
-}
-
-/// New connection.
-enum Source {
-    Accepted(TcpStream),
-    Offered(Box<Offered>),
 }
 
 type Socket = Replayed<Lingering>;
 
 impl Port {
-    /// Waits for a connection. Returns it with its two addresses. `earlier`: the entrance of the predecessor.
-    async fn next(&mut self, earlier: Option<&mut Entrance>) -> io::Result<(Source, Forwarded)> {
-        let offered = |offered: Box<Offered>| {
-            let addresses = offered.offer.addresses;
-            Ok((Source::Offered(offered), addresses))
-        };
+    /// Waits for an offer. `earlier`: the entrance of the predecessor. `None`: the node has closed both.
+    async fn next(&mut self, earlier: Option<&mut Entrance>) -> Option<Box<Offered>> {
         tokio::select! {
-            Some(offer) = self.entrance.next() => offered(offer),
-            Some(offer) = async { earlier?.next().await } => offered(offer),
-            Some(accepted) = async { Some(self.listener.as_ref()?.accept().await) } => {
-                let (stream, addresses) = prepared(accepted)?;
-                Ok((Source::Accepted(stream), addresses))
-            }
-            else => Err(ErrorKind::InvalidInput.into()),
+            Some(offered) = self.entrance.next() => Some(offered),
+            Some(offered) = async { earlier?.next().await } => Some(offered),
+            else => None,
         }
     }
 }
@@ -153,8 +135,8 @@ async fn refuse(mut stream: impl AsyncWrite + Unpin, arrival: Arrival, error: St
 #[derive(Default)]
 struct Running {
     connections: JoinSet<()>,
-    /// Connections without TLS, which may begin with the address of a client.
-    headers: JoinSet<Option<(Socket, Arrival)>>,
+    /// Clients without TLS whose sockets are on their way.
+    handovers: JoinSet<Option<(Socket, Arrival)>>,
     handshakes: JoinSet<Option<(TlsStream<Socket>, Arrival)>>,
     heartbeats: Rc<Heartbeats>,
 }
@@ -186,7 +168,7 @@ impl Listener {
                 (port, earlier) = (self.next_port.take(), Some(old.entrance));
             }
             let is_empty =
-                running.connections.is_empty() && running.headers.is_empty() && running.handshakes.is_empty();
+                running.connections.is_empty() && running.handovers.is_empty() && running.handshakes.is_empty();
             let is_unused = is_empty && port.as_ref().is_some_and(|port| port.on_unused.is_some());
             tokio::select! {
                 biased;
@@ -194,16 +176,12 @@ impl Listener {
                 () = &mut vacated => break,
                 () = replica.passed_on() => {}
                 Some(ended) = running.connections.join_next() => log_panic(ended),
-                Some(read) = running.headers.join_next() => self.arrived(read, &mut running),
+                Some(read) = running.handovers.join_next() => self.arrived(read, &mut running),
                 Some(done) = running.handshakes.join_next() => self.arrived(done, &mut running),
-                Some(accepted) = async { Some(port.as_mut()?.next(earlier.as_mut()).await) } => match accepted {
-                    Ok((source, addresses)) => {
-                        self.accepted(source, addresses, &mut running);
-                        self.lobby.pace().await;
-                    }
-                    // The node has closed the port. Its order to stop follows.
-                    Err(error) if error.kind() == ErrorKind::InvalidInput => port = None,
-                    Err(error) => pause_after(&error).await,
+                Some(offered) = async { Some(port.as_mut()?.next(earlier.as_mut()).await) } => match offered {
+                    Some(offered) => self.offered(offered, &mut running),
+                    // The order to stop follows.
+                    None => port = None,
                 },
                 () = replica.slept(), if is_unused => {
                     if let Some(Port { entrance, on_unused: Some(on_unused), .. }) = port.take() {
@@ -212,7 +190,7 @@ impl Listener {
                 }
             }
         }
-        running.headers.shutdown().await;
+        running.handovers.shutdown().await;
         running.handshakes.shutdown().await;
         while let Some(ended) = running.connections.join_next().await {
             log_panic(ended);
@@ -220,55 +198,23 @@ impl Listener {
         self.closer.finish().await;
     }
 
-    fn accepted(self: &Rc<Self>, source: Source, addresses: Forwarded, running: &mut Running) {
-        let seat = self.lobby.enter(addresses.client.ip());
-        let mut arrival = Arrival {
-            address: addresses.client,
-            local_address: addresses.to,
-            endpoint: Ok(self.replica.get().endpoint()),
-            forwarder_id: None,
-            forwarder: None,
-            server_name: None,
-            certificate: None,
-            seat: seat.clone(),
-            is_open: None,
-        };
+    fn offered(self: &Rc<Self>, offered: Box<Offered>, running: &mut Running) {
         let (this, heartbeats) = (Rc::clone(self), Rc::clone(&running.heartbeats));
-        match (self.tls.now(), source) {
-            (Some(config), source) => {
-                running.handshakes.spawn_local(async move {
-                    let handshake = this.handshake(config.into(), source, &mut arrival, &heartbeats);
-                    let stream = this.replica.metered(|| true, seat.unless_evicted(handshake)).await??;
-                    Some((stream, arrival))
-                });
-            }
-            // Nobody forwards clients here. A header would end the connection: it contains the request QUIT.
-            (None, Source::Accepted(stream)) if self.node.platform().peers.is_empty() => {
-                self.arrived(Ok(Some((self.socket(stream), arrival))), running);
-            }
-            (None, source) => {
-                running.headers.spawn_local(async move {
-                    let identified = async {
-                        match source {
-                            Source::Accepted(stream)
-                                if timeout(HEADER_TIMEOUT, stream.peek(&mut [0])).await.is_err() =>
-                            {
-                                Some(this.socket(stream))
-                            }
-                            source @ (Source::Accepted(_) | Source::Offered(_)) => {
-                                this.identify(source, &mut arrival, &heartbeats).await
-                            }
-                        }
-                    };
-                    let stream = seat.unless_evicted(identified).await??;
-                    Some((stream, arrival))
-                });
-            }
-        }
-    }
-
-    fn socket(&self, stream: TcpStream) -> Socket {
-        self.closer.guard(stream).into()
+        let Some(config) = self.tls.now() else {
+            running
+                .handovers
+                .spawn_local(async move { this.accept(offered, &heartbeats).await });
+            return;
+        };
+        running.handshakes.spawn_local(async move {
+            let arriving = async {
+                let (socket, mut arrival) = this.accept(offered, &heartbeats).await?;
+                let seat = arrival.seat.clone();
+                let stream = (seat.unless_evicted(this.handshake(config.into(), socket, &mut arrival))).await??;
+                Some((stream, arrival))
+            };
+            this.replica.metered(|| true, arriving).await
+        });
     }
 
     /// Serves a connection after its header and its handshake.
@@ -330,54 +276,40 @@ impl Listener {
         });
     }
 
-    /// Returns the socket of a client, after the header if a data node forwards it. Returns `None` if the connection carries heartbeats, or
-    /// if the client is not admitted.
-    async fn identify(&self, source: Source, arrival: &mut Arrival, heartbeats: &Heartbeats) -> Option<Socket> {
-        let mut stream = match source {
-            Source::Accepted(stream) => stream,
-            Source::Offered(offered) => {
-                let header = offered.offer.header;
-                if let Some(header) = header.filter(|header| header.forwarded.is_some()) {
-                    self.admit(&header, arrival, heartbeats)?;
-                }
-                let handed = offered.accept().await?;
-                arrival.is_open = Some(handed.is_open);
-                let (received, stream) = (handed.socket.received, TcpStream::from_std(handed.socket.stream).ok()?);
-                return match header.filter(|header| header.forwarded.is_none()) {
-                    Some(header) => self.hear(&header, stream, heartbeats),
-                    None => Some(Replayed {
-                        received,
-                        stream: self.closer.guard(stream),
-                    }),
-                };
-            }
+    /// Accepts an offer, and waits for its socket. Returns `None` if the client is not admitted, or if the connection carries heartbeats.
+    async fn accept(&self, offered: Box<Offered>, heartbeats: &Heartbeats) -> Option<(Socket, Arrival)> {
+        let offer = offered.offer;
+        let mut arrival = Arrival {
+            address: offer.addresses.client,
+            local_address: offer.addresses.to,
+            endpoint: Ok(self.replica.get().endpoint()),
+            forwarder_id: None,
+            forwarder: None,
+            server_name: None,
+            certificate: None,
+            seat: Seat::default(),
+            is_open: None,
         };
-        // Errors are found again by whoever reads next.
-        let Ok(Some(header)) = read_header(&mut stream).await else {
-            return Some(self.socket(stream));
-        };
-        if header.forwarded.is_none() {
-            return self.hear(&header, stream, heartbeats);
+        self.admit(&offer, &mut arrival, heartbeats)?;
+        let handed = offered.accept().await?;
+        let (stream, mut seat) = (TcpStream::from_std(handed.socket.take()?).ok()?, handed.seat);
+        let of_node =
+            |header: &Header| header.forwarded.is_none() && *header != Header::naming(self.replica.get().stream());
+        if let Some(header) = offer.header.filter(of_node) {
+            heartbeats.connect(offer.sender.map(|_| header.forwarder)?, stream);
+            return None;
         }
-        self.admit(&header, arrival, heartbeats)?;
-        stream.write_u8(ACCEPTED).await.ok()?;
-        Some(self.socket(stream))
-    }
-
-    /// Takes a connection whose header names no client. Returns it unless it carries the heartbeats of a node.
-    fn hear(&self, header: &Header, stream: TcpStream, heartbeats: &Heartbeats) -> Option<Socket> {
-        if *header == Header::naming(self.replica.get().stream()) {
-            return Some(self.socket(stream));
-        }
-        self.node.platform().sender_of(header)?;
-        heartbeats.connect(header.forwarder, stream);
-        None
+        (arrival.seat, arrival.is_open) = (Seat::elsewhere(async move { seat.closed().await }), handed.is_open);
+        let (received, stream) = (handed.received, self.closer.guard(stream));
+        Some((Replayed { received, stream }, arrival))
     }
 
     /// Notes who a forwarded client is. Only a known node is believed. Returns `None` if the client belongs elsewhere: the port had another
     /// shard, or the primary changes.
-    fn admit(&self, header: &Header, arrival: &mut Arrival, heartbeats: &Heartbeats) -> Option<()> {
-        let forwarded = header.forwarded?;
+    fn admit(&self, offer: &Offer, arrival: &mut Arrival, heartbeats: &Heartbeats) -> Option<()> {
+        let Some((header, forwarded)) = offer.header.and_then(|header| Some((header, header.forwarded?))) else {
+            return Some(());
+        };
         let replica = self.replica.get();
         arrival.endpoint = match forwarded.purpose {
             _ if !replica.answers_for(header.stream) => return None,
@@ -389,11 +321,9 @@ impl Listener {
             )),
         };
         arrival.forwarder_id = Some(header.forwarder);
-        let node = self.node.platform().sender_of(header);
-        if let Some(node) = node {
+        if let Some(node) = offer.sender {
             arrival.forwarder = Some(heartbeats.watch(&replica, header.forwarder, node));
             (arrival.address, arrival.local_address) = (forwarded.client, forwarded.to);
-            self.lobby.reseat(&arrival.seat, forwarded.client.ip());
         }
         Some(())
     }
@@ -401,16 +331,12 @@ impl Listener {
     async fn handshake(
         &self,
         acceptor: TlsAcceptor,
-        source: Source,
+        socket: Socket,
         arrival: &mut Arrival,
-        heartbeats: &Heartbeats,
     ) -> Option<TlsStream<Socket>> {
         let (address, local_address) = (arrival.address, arrival.local_address);
         let accepting = async {
-            let Some(stream) = self.identify(source, arrival, heartbeats).await else {
-                return Ok(None);
-            };
-            let stream = acceptor.accept(stream).await?;
+            let stream = acceptor.accept(socket).await?;
             let session = stream.get_ref().1;
             arrival.server_name = session.server_name().map(str::to_owned);
             arrival.certificate = session.peer_certificates().and_then(<[_]>::first).cloned();

@@ -1,83 +1,85 @@
-//! Messages between a node and a tenant: [`Order`] and [`Offer`] one way, [`Notice`] and [`MeasuredWorker`] the other.
-//! Guarantees that they are plain data, which could cross a socket between two processes. The only other things in them are a socket
-//! and a [`Reply`]. Leaves to [`crate::Tenant`] what a tenant does with them.
+//! Messages between a node and the process of a tenant: [`Order`] one way, [`Notice`] and [`LogCall`] the other.
+//! They are all that the two share. The only things in them that aren't plain data are a [`Passed`] socket and a [`Reply`]. The node trusts
+//! none that it gets. Leaves to [`crate::run`] what a tenant does with them.
 //!
 //! ```text
 //!   node                                              tenant
-//!   Host, Configure, Remove, Stop      ──▶    ◀──     Reports, Dormant, Stuck            replicas
-//!   Tick, Renewed                      ──▶    ◀──     Renew                              leases
-//!   Observed                           ──▶    ◀──     Watch, PollWithin                  owners of streams
-//!   Count, Loads                       ──▶    ◀──     Load, Usage, Plugin, PluginLog     figures
-//!   Platform, UsersLease               ──▶    ◀──     TakeRoom, FreeRoom, ChangeUsers
-//!                                             ◀──     ReadModule, Compiled               modules of plugins
+//!   Start, Host, Configure, Remove, Stop  ──▶    ◀──  Reports, Dormant, Stuck             replicas
+//!   Offer                                 ──▶    ◀──  LoggedIn                            clients
+//!   Tick                                  ──▶    ◀──  Renew                               leases, and the sign of life
+//!   Observed                              ──▶    ◀──  Watch, PollWithin                   owners of streams
+//!   Measure, Loads                        ──▶    ◀──  Load, Usage, Plugin, PluginLog      figures
+//!   Platform                              ──▶    ◀──  TakeRoom, FreeRoom, ChangeUsers
+//!                                                ◀──  ReadModule, Compiled                modules of plugins
+//!                                                ◀──  Tail, ReadSnapshot, StartCompiler   each is answered with a socket
+//!                                                ◀──  LogCall                             on a channel of each worker
 //! ```
 
 mod durations;
 mod faults;
+mod log_call;
 mod measured;
 mod platform;
 mod plugin;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
-use std::net::{TcpListener, TcpStream};
+use std::net::{IpAddr, TcpStream};
 use std::ops::AddAssign;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_lobby::Replayed;
+use serde::{Deserialize, Serialize};
+pub use tenure_channel::{Answer, Passed, Reply, reply};
 use tenure_log::{Renew, RenewAnswer, StreamStatus};
-use tenure_types::{BootTime, StreamId, TenantLoad};
+use tenure_types::{BootTime, Lsn, NodeId, StreamId, TenantId, TenantLoad};
 use tenure_wire::control_v1::{UserChange, UserChanged};
-use tokio::sync::oneshot;
 
 pub use self::durations::Durations;
 pub use self::faults::Faults;
+pub use self::log_call::{LogCall, Tailed};
 pub use self::measured::{
     CommandTotals, Counters, Invalidations, Measured, MeasuredTracking, MeasuredWorker, Reason, Tallies,
 };
-pub use self::platform::Platform;
+pub use self::platform::{Jumps, Platform, Settings};
 pub use self::plugin::{AttachedPlugin, Compiled, LogLine, PluginId, PluginState, PluginStats};
 pub use self::report::{Loading, Refused, ReplicaReport};
 use crate::forwarded::{Forwarded, Header};
 use crate::layout::ClusterLayout;
 
-/// Way back for one answer. Whoever waits for it also learns when this is dropped.
-pub type Reply<T> = oneshot::Sender<T>;
-
-/// Receiver of a tenant's notices. Must not wait. Dropped when all threads of the tenant have ended.
-pub type Notices = Arc<dyn Fn(Notice) + Send + Sync>;
+/// Receiver of a tenant's notices. Must not wait.
+pub(crate) type Notices = Arc<dyn Fn(Notice) + Send + Sync>;
 
 /// Order of a node to a tenant.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub enum Order {
+    /// First order of a process.
+    Start(Box<Start>),
     /// Starts a replica.
     Host(NewReplica),
-    /// Changes a cluster. Once this is delivered, no request runs with an earlier configuration.
-    Configure(Cluster),
+    /// Changes a cluster. Once the tenant has taken this, no request runs with an earlier configuration. Then it answers.
+    Configure(Cluster, Reply<()>),
     /// Stops a replica. [`NewReplica::ended`] closes when that is complete.
     Remove(StreamId),
-    /// Stops all replicas.
+    /// Stops all replicas. The node ends the process when it has none.
     Stop,
-    /// Requests [`Notice::Renew`], and [`Notice::Stuck`] if that has changed. Sent six times in a lease length.
-    Tick,
-    /// Answer of the log to a renewal, with the time from its [`Notice::Renew`].
-    Renewed(BootTime, RenewAnswer),
+    /// Offers a client to a replica. One that accepts it answers with the way for its socket.
+    Offer(Offer, Reply<Reply<Handed>>),
+    /// Requests [`Notice::Renew`], and all figures that have changed. Sent six times in a lease length.
+    Tick(Tick),
     /// News of the streams that the tenant [watches](Notice::Watch).
     Observed(Vec<Observed>),
     /// Replaces the facts about the platform.
     Platform(Arc<Platform>),
-    /// Replaces the term of the node's lease on its users.
-    UsersLease(LeaseTerm),
     /// Replaces the loads of the tenant on the other nodes.
     Loads(Vec<TenantLoad>),
-    /// Requests figures. They are sent before the order returns, and need no worker.
-    Count(Figures),
+    /// Requests the measurements of all workers. Takes a second at most.
+    Measure(Reply<Vec<MeasuredWorker>>),
 }
 
 /// Notice of a tenant to its node.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub enum Notice {
     /// Reports of the replicas of one worker.
     Reports {
@@ -90,45 +92,94 @@ pub enum Notice {
     Dormant(ReplicaReport),
     /// Streams of all replicas whose workers don't answer.
     Stuck(BTreeSet<StreamId>),
-    /// Requests renewals. The leases count from this time, which the tenant has read before.
-    Renew(BootTime, Vec<Renew>),
+    /// First login of a client or of another replica.
+    LoggedIn,
+    /// Replaces the epochs that the node renews at its next ticks, each with the end of its lease. Answers each [`Order::Tick`].
+    Renew(Vec<(Renew, Option<BootTime>)>),
     /// Replaces the watched streams. `true`: the tenant has a replica of the stream here.
     Watch(BTreeMap<StreamId, bool>),
     /// Requests the status of a watched stream within this time, even if nothing changes.
     PollWithin(StreamId, Duration),
+    /// Requests a channel on which the node sends the records from this position on, as [`Tailed`].
+    Tail(StreamId, Lsn, Reply<Passed<UnixStream>>),
+    /// Requests a socket on which the node sends the newest snapshot.
+    ReadSnapshot(StreamId, Reply<Passed<UnixStream>>),
+    /// Requests a process that compiles scripts, with at most this many bytes of memory.
+    StartCompiler(u64, Reply<Result<StartedCompiler, String>>),
+    /// Result of compiling a script, for metrics.
+    ScriptCompiled(Compilation),
     /// Requests the reserved memory of a replica that wakes. The answer is whether it fits.
     TakeRoom(StreamId, Reply<bool>),
     /// Frees the reserved memory of a replica that has fallen asleep.
     FreeRoom(StreamId),
     /// Requests a change of users from the control plane.
-    ChangeUsers(UserChange, Reply<Result<UserChanged, ChangeError>>),
+    ChangeUsers(Protobuf<UserChange>, Reply<Result<Protobuf<UserChanged>, ChangeError>>),
     /// Load of the tenant on this node.
     Load(TenantLoad),
-    /// Usage since the last such notice. Also sent when the tenant ends.
+    /// Usage since the last such notice. Also sent before a replica ends.
     Usage(Vec<(StreamId, Amounts)>),
     /// Requests the module of a plugin. `None` if the node can't read it now, or still reads another one for the tenant.
     ReadModule(PluginId, Reply<Option<Vec<u8>>>),
     /// Result of compiling a plugin. After a success, every further request finds the plugin.
     Compiled(PluginId, Compiled),
-    /// State of a plugin. Also sent when the tenant drops the plugin.
+    /// State of a plugin. Also sent before the last replica of its cluster ends.
     Plugin(PluginId, PluginState),
     /// Line in the log of a plugin.
     PluginLog(PluginId, LogLine),
 }
 
-/// Figures that a node can request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Figures {
-    /// [`Notice::Load`].
-    Load,
-    /// [`Notice::Usage`], unless there is too little.
-    Usage,
-    /// [`Notice::Plugin`] for each plugin.
-    Plugins,
+/// Message of `api/wire` within one of these.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Protobuf<M: prost::Message + Default>(#[serde(with = "crate::encodings::protobuf")] pub M);
+
+/// Facts that a process needs before anything else.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Start {
+    /// Tenant that it serves.
+    pub tenant: TenantId,
+    /// Settings of the node.
+    pub settings: Settings,
+    /// Random seed for incarnations and samples.
+    pub seed: u64,
+    /// Jumps of the clocks that the node has seen.
+    pub jumps: Jumps,
+    /// Channel for the [`LogCall`]s of each worker.
+    pub logs: Vec<Passed<UnixStream>>,
+}
+
+/// All that a node tells a tenant regularly. It is one message, because each one wakes the process.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Tick {
+    /// Answers of the log to renewals, each with a time before the node sent it. The lease counts from then.
+    pub renewed: Vec<(BootTime, RenewAnswer)>,
+    /// Term of the node's lease on its users. It holds for the users of all earlier orders.
+    pub users_lease: LeaseTerm,
+}
+
+/// Process that compiles scripts.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct StartedCompiler {
+    /// Socket that it serves.
+    pub socket: Passed<UnixStream>,
+    /// Limit of its memory.
+    pub memory_bytes: u64,
+    /// Dropping this ends the process. So does an answer, which gets its status as `wait` has it.
+    pub end: Reply<Reply<i32>>,
+}
+
+/// Result of compiling a script.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the variants of `CompileError` describe them")]
+pub enum Compilation {
+    Compiled,
+    Invalid,
+    TooComplex,
+    Timeout,
+    Unavailable,
 }
 
 /// Configuration of a cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
     /// Layout without its plugins: connections keep it for longer than a plugin is attached.
     pub layout: Arc<ClusterLayout>,
@@ -137,14 +188,12 @@ pub struct Cluster {
 }
 
 /// Replica to be started. The tenant must have no other one of the stream.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct NewReplica {
     /// Stream of a shard of the cluster.
     pub stream: StreamId,
     /// Current configuration of the cluster.
     pub cluster: Cluster,
-    /// Bound port. `None` if all clients come by an [`Offer`].
-    pub listener: Option<Arc<TcpListener>>,
     /// Whether the node knows that the shard sleeps.
     pub is_resting: bool,
     /// Answered or closed when the replica has ended.
@@ -152,40 +201,45 @@ pub struct NewReplica {
 }
 
 /// Result of a replica that has become dormant. The node restarts it on demand, and repeats the offers that it missed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unused;
 
 /// Client that has come to a port of the node. A replica that accepts it gets its socket as [`Handed`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
     /// Stream of the replica.
     pub stream: StreamId,
     /// Header of a forwarding node. `None` for a client that has come by itself.
     pub header: Option<Header>,
+    /// Sender of the header, if it has proven to be a data node. Only then is the header believed.
+    pub sender: Option<NodeId>,
     /// Addresses of the socket.
     pub addresses: Forwarded,
 }
 
-/// Reason why an [`Offer`] was not accepted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Declined {
-    /// The client belongs elsewhere, or the replica takes none at present.
-    Refused,
-    /// The replica has [ended](NewReplica::ended).
-    Ended,
+impl Offer {
+    /// Returns the source address of the client.
+    pub fn source(&self) -> IpAddr {
+        let believed = self.sender.and(self.header).and_then(|header| header.forwarded);
+        believed.unwrap_or(self.addresses).client.ip()
+    }
 }
 
 /// Connection of an accepted client.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Handed {
-    /// Socket, with the bytes that the node has read from it.
-    pub socket: Replayed<TcpStream>,
-    /// Dropped when the connection has ended.
-    pub is_open: Reply<Infallible>,
+    /// Socket of the client.
+    pub socket: Passed<TcpStream>,
+    /// Bytes that the node has read from it.
+    pub received: Vec<u8>,
+    /// Seat in the node's lobby. Dropped at the login, and closed if the client is evicted before.
+    pub seat: Reply<()>,
+    /// Dropped when the connection has ended, if the node wants to know that.
+    pub is_open: Option<Reply<()>>,
 }
 
 /// Status of a stream, as reported by the leader of its log group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Observed {
     /// Stream id.
     pub stream: StreamId,
@@ -196,7 +250,7 @@ pub struct Observed {
 }
 
 /// Term of a node's lease on its users.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseTerm {
     /// End of the lease.
     pub end: BootTime,
@@ -205,9 +259,9 @@ pub struct LeaseTerm {
 }
 
 /// Usage of a stream between two collections.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Amounts {
-    /// Share of the processor time of its thread.
+    /// Share of the processor time of its process.
     pub processor: Duration,
     /// Number of requests.
     pub requests: u64,
@@ -237,7 +291,7 @@ impl AddAssign for Amounts {
 }
 
 /// Error of a change of users. Its text is sent to the client.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ChangeError {
     /// The change is invalid.
     #[error("ERR {reason}")]

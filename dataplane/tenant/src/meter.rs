@@ -3,15 +3,15 @@
 //! Counting takes no lock. Leaves to the node how the amounts get to the control plane.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
 use tenure_types::StreamId;
 
 use crate::messages::Amounts;
-use crate::watchdog::Watched;
 
-/// Busy time below which a replica without clients is collected later: the resolution of processor time.
+/// Busy time below which a replica without clients is collected later, so that an idle tenant sends nothing.
 const BUSY_NANOS_MIN: u64 = 10_000_000;
 
 /// Counters of one replica. Clients count once they have logged in, so that strangers can't run up a bill.
@@ -61,46 +61,41 @@ impl Counter {
 }
 
 /// Meters of all replicas of a tenant.
-#[derive(Default)]
-pub(crate) struct Meters {
-    workers: Mutex<Vec<WorkerMeters>>,
-}
+pub(crate) struct Meters(Mutex<All>);
 
-/// Meters of the replicas that share a thread.
-struct WorkerMeters {
-    worker: Weak<Watched>,
-    /// Processor time of the thread that was collected.
-    used: Option<Duration>,
+struct All {
+    /// Processor time of the process at the last collection.
+    used: Duration,
     meters: Vec<(StreamId, Arc<Meter>)>,
 }
 
 impl Meters {
-    /// Returns the meter for a new replica of a worker.
-    pub(crate) fn add(&self, worker: &Arc<Watched>, stream: StreamId) -> Arc<Meter> {
-        let (meter, weak) = (Arc::default(), Arc::downgrade(worker));
-        let mut workers = self.workers.lock().unwrap_or_else(PoisonError::into_inner);
-        match workers.iter_mut().find(|known| known.worker.ptr_eq(&weak)) {
-            Some(known) => known.meters.push((stream, Arc::clone(&meter))),
-            None => workers.push(WorkerMeters {
-                worker: weak,
-                used: worker.processor_time(),
-                meters: vec![(stream, Arc::clone(&meter))],
-            }),
-        }
+    pub(crate) fn new() -> Self {
+        let (used, meters) = (processor_time(), Vec::new());
+        Self(Mutex::new(All { used, meters }))
+    }
+
+    /// Returns the meter for a new replica.
+    pub(crate) fn add(&self, stream: StreamId) -> Arc<Meter> {
+        let meter = Arc::default();
+        self.lock().meters.push((stream, Arc::clone(&meter)));
         meter
     }
 
     /// Returns the usage since the last call.
     pub(crate) fn collect(&self) -> Vec<(StreamId, Amounts)> {
-        let mut workers = self.workers.lock().unwrap_or_else(PoisonError::into_inner);
-        let collected = workers.iter_mut().flat_map(WorkerMeters::collect).collect();
-        workers.retain(|worker| !worker.meters.is_empty());
-        collected
+        self.lock().collect(processor_time())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, All> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl WorkerMeters {
-    fn collect(&mut self) -> Vec<(StreamId, Amounts)> {
+impl All {
+    /// `now`: the processor time of the process. What it takes while the tenant is idle is not billed.
+    fn collect(&mut self, now: Duration) -> Vec<(StreamId, Amounts)> {
+        let used = now.saturating_sub(std::mem::replace(&mut self.used, now));
         if self.is_idle() {
             return Vec::new();
         }
@@ -120,11 +115,9 @@ impl WorkerMeters {
             collected.extend((amounts != Amounts::default()).then_some((*stream, amounts)));
             !has_ended
         });
-        // The busy times only divide the processor time of the thread: they grow when other tenants keep the processors busy.
+        // The busy times only divide the processor time of the process: they grow when other tenants keep the processors busy.
         let busy = for_strangers + collected.iter().map(|(_, amounts)| amounts.processor).sum::<Duration>();
-        if !busy.is_zero()
-            && let Some(used) = self.collect_processor_time()
-        {
+        if !busy.is_zero() {
             for (_, amounts) in &mut collected {
                 amounts.processor = used.mul_f64(amounts.processor.div_duration_f64(busy));
             }
@@ -132,7 +125,7 @@ impl WorkerMeters {
         collected
     }
 
-    /// Whether there is too little to collect. Spares a node with many tenants from reading the processor time of each.
+    /// Whether there is too little to collect.
     fn is_idle(&self) -> bool {
         self.meters.iter().all(|(_, meter)| {
             let billed = [
@@ -145,52 +138,40 @@ impl WorkerMeters {
             !has_amounts && meter.busy_nanos.uncollected() < BUSY_NANOS_MIN && Arc::strong_count(meter) > 1
         })
     }
+}
 
-    /// Returns the processor time of the thread since the last call. `None` if it is unknown, as after the thread has ended.
-    fn collect_processor_time(&mut self) -> Option<Duration> {
-        let used = self.worker.upgrade().and_then(|worker| worker.processor_time());
-        let before = std::mem::replace(&mut self.used, used);
-        used?.checked_sub(before?)
-    }
+fn processor_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::heap::Heaps;
-
-    fn meters() -> (Meters, Arc<Watched>) {
-        (Meters::default(), Watched::new("demo", &Heaps::default()))
-    }
 
     #[test]
     fn each_amount_is_collected_once_also_after_the_end_of_its_replica() {
-        let (meters, worker) = meters();
-        let meter = meters.add(&worker, StreamId::from_bits(1));
+        let meters = Meters::new();
+        let meter = meters.add(StreamId::from_bits(1));
         let requests = || Vec::from_iter(meters.collect().iter().map(|(_, amounts)| amounts.requests));
         meter.requests.add(5);
         assert_eq!((requests(), requests()), (vec![5], vec![]));
         meter.requests.add(3);
-        drop((meter, worker));
+        drop(meter);
         assert_eq!(requests(), [3]);
-        assert!(meters.workers.lock().unwrap().is_empty());
+        assert!(meters.lock().meters.is_empty());
     }
 
     #[test]
-    fn replicas_share_the_processor_time_of_their_thread_without_its_waits_and_its_strangers() {
-        let (meters, worker) = meters();
-        worker.enter();
-        let Some(before) = worker.processor_time() else {
-            return eprintln!("skipped: /proc doesn't have this thread");
-        };
-        let [one, other] = [1, 2].map(|stream| meters.add(&worker, StreamId::from_bits(stream)));
-        while worker.processor_time() < Some(before + Duration::from_millis(50)) {}
+    fn replicas_share_the_processor_time_without_waits_strangers_and_idle_times() {
+        let meters = Meters::new();
+        let [one, other] = [1, 2].map(|stream| meters.add(StreamId::from_bits(stream)));
+        assert_eq!(meters.lock().collect(Duration::from_secs(100)), []);
         let hour = 3_600_000_000_000;
         one.busy_nanos.add(hour);
         other.busy_nanos.add(3 * hour);
         other.stranger_nanos.add(4 * hour);
-        let shares = Vec::from_iter(meters.collect().iter().map(|(_, amounts)| amounts.processor));
-        assert!(!shares[0].is_zero() && shares[0] * 3 == shares[1], "{shares:?}");
-        assert!(Some((shares[0] + shares[1]) * 2) <= worker.processor_time().map(|used| used - before));
+        let shares = meters.lock().collect(Duration::from_secs(108));
+        let seconds = Vec::from_iter(shares.iter().map(|(_, amounts)| amounts.processor.as_secs()));
+        assert_eq!(seconds, [1, 3]);
     }
 }

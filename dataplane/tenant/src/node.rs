@@ -3,16 +3,19 @@
 
 mod users_lease;
 
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tenure_types::StreamId;
 use tenure_wire::control_v1::{UserChange, UserChanged};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 pub use self::users_lease::{LeaseState, UsersLease};
-use crate::messages::{ChangeError, Notice, Notices, Platform};
+use crate::messages::{ChangeError, Notice, Notices, Passed, Platform, Protobuf, Reply, reply};
 
 /// Timeout of a change of users. Longer than the control plane waits for the nodes.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -23,6 +26,7 @@ pub(crate) struct Node {
     platform: RwLock<Arc<Platform>>,
     /// Lease without which no client is served.
     pub(crate) users_lease: UsersLease,
+    has_login: AtomicBool,
 }
 
 impl Node {
@@ -31,11 +35,29 @@ impl Node {
             notices,
             platform: RwLock::default(),
             users_lease: UsersLease::default(),
+            has_login: AtomicBool::new(false),
         })
     }
 
     pub(crate) fn tell(&self, notice: Notice) {
         (self.notices)(notice);
+    }
+
+    /// Requests a socket. `None` if the node refuses, or one of the two processes has no file descriptor left.
+    pub(crate) fn open(
+        &self,
+        request: impl FnOnce(Reply<Passed<UnixStream>>) -> Notice,
+    ) -> BoxFuture<'static, Option<UnixStream>> {
+        let (reply, socket) = reply();
+        self.tell(request(reply));
+        Box::pin(async { socket.await?.take() })
+    }
+
+    /// Tells the node of the first login.
+    pub(crate) fn note_login(&self) {
+        if !self.has_login.swap(true, Ordering::Relaxed) {
+            self.tell(Notice::LoggedIn);
+        }
     }
 
     /// Returns the newest facts about the platform.
@@ -49,7 +71,7 @@ impl Node {
 
     /// Takes the reserved memory of a replica that wakes. Returns false if it doesn't fit.
     pub(crate) async fn take_room(&self, stream: StreamId) -> bool {
-        let (reply, fits) = oneshot::channel();
+        let (reply, fits) = reply();
         self.tell(Notice::TakeRoom(stream, reply));
         fits.await.unwrap_or(false)
     }
@@ -61,9 +83,9 @@ impl Node {
         permits: &Semaphore,
     ) -> Result<UserChanged, ChangeError> {
         let requesting = async {
-            let (_permit, (reply, answer)) = (permits.acquire().await, oneshot::channel());
-            self.tell(Notice::ChangeUsers(change, reply));
-            answer.await.ok()
+            let (_permit, (reply, answer)) = (permits.acquire().await, reply());
+            self.tell(Notice::ChangeUsers(Protobuf(change), reply));
+            Some(answer.await?.map(|changed| changed.0))
         };
         let answered = timeout(CHANGE_TIMEOUT, requesting).await.ok().flatten();
         answered.unwrap_or_else(|| {

@@ -143,7 +143,8 @@ impl Watcher {
             return node.tell(Notice::PollWithin(stream, pause));
         }
         if let Some(interest) = self.lock().streams.get_mut(&stream) {
-            let due = Instant::now() + pause;
+            // Streams are polled that often anyway.
+            let due = Instant::now() + pause.min(INTERVAL_MAX);
             interest.due = Some(interest.due.map_or(due, |earlier| earlier.min(due)));
         }
         self.watchers.due_changed.send_replace(());

@@ -421,7 +421,7 @@ impl Replica {
 
     /// Returns the measurements for metrics.
     pub(crate) fn measure(&self) -> Measured {
-        let (report, cluster, now) = (self.report(), self.cluster(), self.clock().boot());
+        let (report, now) = (self.report(), self.clock().boot());
         let up_millis = u64::try_from(now.elapsed_since(self.started_at).as_millis()).unwrap_or(u64::MAX);
         let state = self.state.borrow();
         let open_bytes = state.image.effects_bytes();
@@ -442,7 +442,6 @@ impl Replica {
                 .as_deref()
                 .map(|pipeline| pipeline.measure(open_bytes, now)),
             started_at_millis: self.clock().wall().as_unix_millis().saturating_sub(up_millis),
-            shard: self.config.shard_name.clone(),
             lease: self.config.lease.as_duration(),
             counted: self.counters.clone(),
             tallied: self.tallies.clone(),
@@ -450,7 +449,6 @@ impl Replica {
             commands: self.statistics.commands(CommandStatistics::totals),
             errors: self.statistics.errors(),
             report,
-            cluster,
         }
     }
 

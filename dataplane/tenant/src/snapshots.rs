@@ -1,7 +1,9 @@
-//! Interface of a data node to snapshots, which can replace the first records of a stream.
+//! Interface of a tenant to snapshots, which can replace the first records of a stream.
 //! Leaves the storage to the implementation of [`Snapshots`], which must return only verified snapshots.
 
 use std::fmt;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tenure_engine::rdb::Subset;
@@ -11,7 +13,7 @@ use tenure_types::{Lsn, StreamId, TenantId, WallTime};
 use tokio::sync::watch;
 
 /// Source of the snapshots of all shards.
-pub trait Snapshots: Send + Sync {
+pub(crate) trait Snapshots: Send + Sync {
     /// Returns the newest snapshot of a stream, as an image with these options, or `None` if there is none. Keys outside of `subset`
     /// aren't needed. The caller's thread serves clients, so the future must work on other threads, and time out by itself if the store
     /// doesn't answer. Sends its progress to `reading`.
@@ -23,6 +25,13 @@ pub trait Snapshots: Send + Sync {
         reading: watch::Sender<Option<Reading>>,
     ) -> BoxFuture<'static, Result<Option<Snapshot>, SnapshotsError>>;
 }
+
+/// Function that reads the newest snapshot from a socket of the node, keeps this subset of its keys, and reports its progress. Blocks.
+pub type ReadSnapshot = Arc<
+    dyn Fn(UnixStream, &Subset, ImageOptions, &dyn Fn(Reading)) -> Result<Option<Snapshot>, SnapshotsError>
+        + Send
+        + Sync,
+>;
 
 /// Error when snapshots can't be read.
 pub type SnapshotsError = Box<dyn std::error::Error + Send + Sync>;

@@ -1,34 +1,35 @@
-//! Tenant on a node: takes the orders of the node, and gives its replicas to its workers.
+//! Tenant on a node: executes the orders of the node, and gives its replicas to its workers.
 //! Guarantees that no order waits for a worker, which may be busy for long. A worker runs as long as it has a replica, including one that is
-//! being removed: otherwise a tenant could get a new thread while its old one is stuck.
+//! being removed. Leaves to the node what becomes of a tenant whose worker is stuck.
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tenure_types::{StreamId, TenantId};
-use tokio::sync::{oneshot, watch};
+use tenure_types::{StreamId, TenantId, TenantLoad};
+use tokio::sync::watch;
 use tokio::time::timeout;
+use tracing::{error, info, warn};
 
+use crate::error_chain;
 use crate::layout::ClusterName;
-use crate::messages::{
-    Cluster, Declined, Figures, Handed, MeasuredWorker, NewReplica, Notice, Notices, Offer, Order, Reply,
-};
+use crate::messages::{Cluster, MeasuredWorker, NewReplica, Notice, Order, Tick, reply};
+use crate::node::Node;
 use crate::plugin::{Attached, Modules};
 use crate::process::{Account, Process};
 use crate::tls::{self, UnusableCertificate};
-use crate::worker::{self, ClusterConfig, Hosted, ORDERS_MAX, Shared, ToHost, Worker, WorkerOrder};
+use crate::worker::{self, ClusterConfig, Hosted, Shared, ToHost, Worker, WorkerOrder};
 
 /// Timeout for the measurements of a worker.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Tenant on a node. Its replicas stop when this is dropped.
-pub struct Tenant {
+pub(crate) struct Tenant {
     shared: Arc<Shared>,
     modules: Arc<Modules>,
     stop: watch::Sender<bool>,
@@ -45,6 +46,8 @@ struct Inventory {
     clusters: BTreeMap<ClusterName, Weak<ClusterConfig>>,
     /// Streams in the last [`Notice::Stuck`].
     stuck: BTreeSet<StreamId>,
+    /// Load in the last [`Notice::Load`].
+    load: Option<TenantLoad>,
 }
 
 /// Replica on a worker.
@@ -54,115 +57,117 @@ struct Placed {
     is_removed: bool,
 }
 
-/// Reason why a tenant doesn't take an order about a replica or a cluster. The node may repeat it.
+/// Reason why a tenant can't execute an order. It drops the order's reply, and the node repeats the order.
 #[derive(Debug, thiserror::Error)]
-pub enum Undelivered {
-    /// A worker is stuck.
-    #[error("the tenant's thread on this node doesn't answer: it is busy with one request")]
-    Stuck,
-    /// The queue of a worker is full, or it has not taken an earlier order.
-    #[error("the tenant's thread is busy with a command, retrying")]
-    Busy,
-    /// The process can't get more threads or file descriptors.
+enum Failed {
+    #[error("the replica is not in its layout, or runs already")]
+    Invalid,
     #[error("could not start a thread")]
     Thread(#[source] io::Error),
-    /// The TLS configuration can't be created.
     #[error(transparent)]
     Tls(#[from] UnusableCertificate),
 }
 
 impl Tenant {
-    /// Creates a tenant without replicas, and so without threads.
-    pub fn new(id: TenantId, process: Arc<Process>, notices: Notices) -> Self {
+    /// Creates a tenant without replicas, and so without workers.
+    pub(crate) fn new(id: TenantId, process: Process, node: Arc<Node>) -> Self {
         let memory = Account::of(&process.pools.memory_bytes, id);
         Self {
             modules: Modules::new(Arc::clone(&process.plugin_host), memory),
-            shared: Shared::new(id, process, notices),
+            shared: Shared::new(id, process, node),
             stop: watch::Sender::new(false),
             inventory: Mutex::default(),
         }
     }
 
-    /// Delivers an order. Only `Host`, `Configure` and `Remove` can fail.
-    pub fn send(&self, order: Order) -> Result<(), Undelivered> {
-        let Shared { node, quotas, .. } = &*self.shared;
-        let clock = &self.shared.process.clock;
+    /// Executes an order. Must be called within a runtime.
+    pub(crate) fn execute(&self, order: Order) {
+        if let Err(error) = self.try_execute(order) {
+            error!(tenant = %self.shared.id, error = error_chain(&error), "could not execute an order of the node");
+        }
+    }
+
+    fn try_execute(&self, order: Order) -> Result<(), Failed> {
+        let shared = &*self.shared;
         match order {
+            Order::Start(_) => {}
             Order::Host(new) => self.host(new)?,
-            Order::Configure(cluster) => self.configure(cluster)?,
-            Order::Remove(stream) => self.remove(stream)?,
+            Order::Configure(cluster, done) => done.send(self.configure(cluster)?),
+            Order::Remove(stream) => self.remove(stream),
             Order::Stop => _ = self.stop.send_replace(true),
-            Order::Tick => {
-                self.shared.leases.renew(node, clock);
-                self.check_workers();
-                self.modules.resume();
-            }
-            Order::Renewed(sent, answer) => self.shared.leases.on_answer(sent, answer, clock),
-            Order::Observed(news) => self.shared.watchers.deliver(&news),
-            Order::Platform(platform) => node.set_platform(platform),
-            Order::UsersLease(term) => node.users_lease.set(term),
-            Order::Loads(elsewhere) => quotas.set_elsewhere(elsewhere, clock.boot()),
-            Order::Count(Figures::Load) => node.tell(Notice::Load(quotas.load(self.shared.id.get(), clock.boot()))),
-            Order::Count(Figures::Usage) => self.shared.tell_usage(),
-            Order::Count(Figures::Plugins) => {
-                let clusters = Vec::from_iter(self.lock().clusters.values().filter_map(Weak::upgrade));
-                let plugins = clusters.iter().flat_map(|cluster| &cluster.plugins);
-                plugins.for_each(|plugin| plugin.tell_state());
+            Order::Offer(offer, accepted) => shared.entrances.offer(offer, accepted),
+            Order::Tick(tick) => self.tick(tick),
+            Order::Observed(news) => shared.watchers.deliver(&news),
+            Order::Platform(platform) => shared.node.set_platform(platform),
+            Order::Loads(elsewhere) => shared.quotas.set_elsewhere(elsewhere, shared.process.clock.boot()),
+            Order::Measure(measured) => {
+                self.tell_figures();
+                tokio::spawn(measured.send_when(self.measure()));
             }
         }
         Ok(())
     }
 
-    /// Offers a client to a replica. Returns the way for its socket. Waits while the replica is busy.
-    pub async fn offer(&self, offer: Offer) -> Result<Reply<Handed>, Declined> {
-        let hosted = self.lock().replicas.get(&offer.stream).map(|one| one.hosted.clone());
-        let accepted = self.shared.entrances.offer(offer).await;
-        accepted.ok_or_else(|| match hosted.is_some_and(|hosted| hosted.strong_count() > 0) {
-            true => Declined::Refused,
-            false => Declined::Ended,
-        })
+    fn tick(&self, tick: Tick) {
+        let Shared {
+            node, leases, process, ..
+        } = &*self.shared;
+        node.users_lease.set(tick.users_lease);
+        for (sent, answer) in tick.renewed {
+            leases.on_answer(sent, answer, &process.clock);
+        }
+        leases.renew(node, &process.clock);
+        self.check_workers();
+        self.tell_figures();
+        self.modules.resume();
+        process.compiler.tidy();
+    }
+
+    /// Sends the figures that have changed.
+    fn tell_figures(&self) {
+        let (shared, mut inventory) = (&*self.shared, self.lock());
+        let load = shared.quotas.load(shared.id.get(), shared.process.clock.boot());
+        if inventory.load.replace(load) != Some(load) {
+            shared.node.tell(Notice::Load(load));
+        }
+        shared.tell_usage();
+        for cluster in inventory.clusters.values().filter_map(Weak::upgrade) {
+            cluster.plugins.iter().for_each(|plugin| plugin.tell_state());
+        }
     }
 
     /// Measures the workers. Takes a second at most.
-    pub async fn measure(&self) -> Vec<MeasuredWorker> {
-        let workers = Vec::from_iter(self.lock().workers.values().filter_map(Weak::upgrade));
-        let measure = async |worker: Arc<Worker>| {
-            let ((reply, answer), watched) = (oneshot::channel(), &worker.watched);
-            // The queue of a stuck worker must keep room for removals.
-            let is_asked = !watched.is_stuck() && order(&worker, WorkerOrder::Measure(reply)).is_ok();
-            let replicas = match is_asked {
-                true => timeout(MEASURE_TIMEOUT, answer).await.ok().and_then(Result::ok),
-                false => None,
-            };
-            // The tenant may have stopped meanwhile.
-            (!worker.orders.is_closed()).then(|| MeasuredWorker {
-                tenant_name: watched.heap.tenant_name.clone(),
-                replicas,
-                is_stuck: watched.is_stuck(),
-                memory_bytes: watched.heap.held_bytes(),
-                reloads: watched.heap.reloads(),
-            })
+    fn measure(&self) -> impl Future<Output = Vec<MeasuredWorker>> + use<> {
+        let now = self.shared.process.clock.boot();
+        let measure = |worker: Arc<Worker>| {
+            let ((reply, answer), is_stuck) = (reply(), worker.pulse.is_stuck(now));
+            if !is_stuck {
+                worker.order(WorkerOrder::Measure(reply));
+            }
+            async move {
+                let replicas = timeout(MEASURE_TIMEOUT, answer).await.ok().flatten();
+                // The tenant may have stopped meanwhile.
+                (!worker.orders.is_closed()).then_some(MeasuredWorker { replicas, is_stuck })
+            }
         };
-        Vec::from_iter(join_all(workers.into_iter().map(measure)).await.into_iter().flatten())
+        let measured = join_all(self.lock().workers.values().filter_map(Weak::upgrade).map(measure));
+        async { measured.await.into_iter().flatten().collect() }
     }
 
-    fn host(&self, new: NewReplica) -> Result<(), Undelivered> {
+    fn host(&self, new: NewReplica) -> Result<(), Failed> {
         let (mut inventory, settings) = (self.lock(), &self.shared.process.settings);
         let (stream, layout) = (new.stream, Arc::clone(&new.cluster.layout));
         // Removing one of two replicas of a stream would remove the other one as well.
         let shard = layout.shard(stream).filter(|_| inventory.replica(stream).is_none());
-        let shard = shard.ok_or(Undelivered::Busy)?.clone();
+        let shard = shard.ok_or(Failed::Invalid)?.clone();
         // The two replicas of an address share their connections.
         let partner = layout
             .partner_of(stream, settings.node)
             .and_then(|partner| inventory.worker_of(partner));
         let number = partner.unwrap_or_else(|| inventory.least_loaded(settings.workers.get()));
         let worker = match inventory.workers.get(&number).and_then(Weak::upgrade) {
-            Some(worker) if worker.watched.is_stuck() => return Err(Undelivered::Stuck),
             Some(worker) => worker,
-            None => {
-                worker::start(&self.shared, &layout.tenant_name, self.stop.subscribe()).map_err(Undelivered::Thread)?
-            }
+            None => worker::start(&self.shared, number, self.stop.subscribe()).map_err(Failed::Thread)?,
         };
         let (name, config) = self.config_of(&inventory, new.cluster)?;
         let (hosted, newest) = (Hosted::new(Arc::clone(&worker), new.ended), Arc::downgrade(&config));
@@ -174,19 +179,18 @@ impl Tenant {
         let replica = ToHost {
             config,
             shard,
-            listener: new.listener,
             entrance: Some(self.shared.entrances.open(stream)),
             is_resting: new.is_resting,
             hosted,
         };
-        order(&worker, WorkerOrder::Host(Box::new(replica)))?;
+        worker.order(WorkerOrder::Host(Box::new(replica)));
         inventory.workers.insert(number, Arc::downgrade(&worker));
         inventory.replicas.insert(stream, placed);
         inventory.clusters.insert(name, newest);
         Ok(())
     }
 
-    fn configure(&self, cluster: Cluster) -> Result<(), Undelivered> {
+    fn configure(&self, cluster: Cluster) -> Result<(), Failed> {
         let mut inventory = self.lock();
         let (name, config) = self.config_of(&inventory, cluster)?;
         let before = inventory.clusters.get(&name).and_then(Weak::upgrade);
@@ -199,13 +203,9 @@ impl Tenant {
             .iter()
             .filter_map(|number| inventory.workers.get(number)?.upgrade())
         {
-            // The queue of a stuck worker must keep room for removals.
-            if worker.orders.capacity() < ORDERS_MAX / 2 && worker.watched.is_stuck() {
-                return Err(Undelivered::Stuck);
-            }
-            order(&worker, WorkerOrder::Configure(Arc::clone(&config)))?;
+            worker.order(WorkerOrder::Configure(Arc::clone(&config)));
             // The worker takes its orders with the sign of life, and so before it runs another request, even if it is stuck now.
-            worker.watched.pulse.request(self.shared.process.clock.boot());
+            worker.pulse.request(self.shared.process.clock.boot());
         }
         if !numbers.is_empty() {
             inventory.clusters.insert(name, Arc::downgrade(&config));
@@ -214,16 +214,15 @@ impl Tenant {
     }
 
     /// Removes a replica, and closes its entrance at once: its worker may be busy for long.
-    fn remove(&self, stream: StreamId) -> Result<(), Undelivered> {
+    fn remove(&self, stream: StreamId) {
         let Inventory { workers, replicas, .. } = &mut *self.lock();
         if let Some(placed) = replicas.get_mut(&stream).filter(|one| one.hosted.strong_count() > 0)
             && let Some(worker) = workers.get(&placed.worker).and_then(Weak::upgrade)
         {
-            order(&worker, WorkerOrder::Remove(stream))?;
+            worker.order(WorkerOrder::Remove(stream));
             placed.is_removed = true;
         }
         self.shared.entrances.close(stream);
-        Ok(())
     }
 
     /// Returns a configuration for the workers. It keeps the plugins of the one before, and its TLS sessions if the certificates are the same.
@@ -231,7 +230,7 @@ impl Tenant {
         &self,
         inventory: &Inventory,
         Cluster { layout, plugins }: Cluster,
-    ) -> Result<(ClusterName, Arc<ClusterConfig>), Undelivered> {
+    ) -> Result<(ClusterName, Arc<ClusterConfig>), Failed> {
         let name = ClusterName::of(&layout);
         let before = inventory.clusters.get(&name).and_then(Weak::upgrade);
         let known = before.as_ref().map(|before| &before.plugins[..]);
@@ -248,26 +247,21 @@ impl Tenant {
 
     /// Checks whether the workers answer, and forgets what has ended.
     fn check_workers(&self) {
-        // The renewals of all tenants wait for this, and starting a thread may be slow.
-        let mut inventory = match self.inventory.try_lock() {
-            Ok(inventory) => inventory,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return,
-        };
+        let mut inventory = self.lock();
         inventory.replicas.retain(|_, placed| placed.hosted.strong_count() > 0);
         inventory.clusters.retain(|_, config| config.strong_count() > 0);
-        let process = &self.shared.process;
-        let is_stuck = |worker: Arc<Worker>| {
-            worker
-                .watched
-                .check(process.clock.boot(), process.settings.demote_after)
-        };
+        let now = self.shared.process.clock.boot();
+        let is_stuck = |worker: Arc<Worker>| worker.pulse.is_stuck(now);
         let workers = inventory.workers.iter();
         let numbers = Vec::from_iter(workers.filter_map(|(number, one)| is_stuck(one.upgrade()?).then_some(*number)));
         let replicas = inventory.replicas.iter();
         let stuck = replicas.filter_map(|(stream, one)| numbers.contains(&one.worker).then_some(*stream));
         let stuck = BTreeSet::from_iter(stuck);
         if stuck != inventory.stuck {
+            match (self.shared.id, stuck.is_empty()) {
+                (tenant, false) => warn!(%tenant, "a thread of a tenant doesn't answer, its shards may fail over"),
+                (tenant, true) => info!(%tenant, "a thread of a tenant answers again"),
+            }
             inventory.stuck.clone_from(&stuck);
             self.shared.node.tell(Notice::Stuck(stuck));
         }
@@ -275,12 +269,6 @@ impl Tenant {
 
     fn lock(&self) -> MutexGuard<'_, Inventory> {
         self.inventory.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl std::fmt::Debug for Tenant {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Tenant").field(&self.shared.id).finish()
     }
 }
 
@@ -303,8 +291,4 @@ impl Inventory {
         let load = |number: &usize| self.workers.get(number).map_or(0, Weak::strong_count);
         (0..workers_max).min_by_key(load).unwrap_or(0)
     }
-}
-
-fn order(worker: &Worker, order: WorkerOrder) -> Result<(), Undelivered> {
-    worker.orders.try_send(order).map_err(|_| Undelivered::Busy)
 }

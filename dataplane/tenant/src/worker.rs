@@ -1,18 +1,15 @@
-//! Worker: a thread of one tenant, which runs its replicas with all their connections.
-//! Guarantees that a replica uses no other thread. So a tenant with slow commands doesn't block others, because the operating system
-//! shares the processor between threads. Replicas can be added and removed without disturbing the others. When the node stops or the last
-//! replica was removed, the worker releases its epochs and ends within a limited time. Leaves to `watchdog` a worker that doesn't answer,
-//! and to `heap` one that holds too much memory.
+//! Worker: a thread of a tenant, which runs its replicas with all their connections.
+//! Guarantees that a replica uses no other thread. Replicas can be added and removed without disturbing the others. When the node stops or
+//! the last replica was removed, the worker releases its epochs and ends within a limited time. Leaves to the node a worker that doesn't
+//! answer, or holds too much memory.
 
 mod hosting;
 mod report;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::TcpListener;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
-use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
@@ -23,22 +20,22 @@ use tenure_types::{StreamId, TenantId};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, watch};
 use tokio::task::LocalSet;
-use tracing::{error, warn};
+use tracing::error;
 
 use self::hosting::Hosting;
 use crate::client::{End, LOGIN_TIMEOUT};
 use crate::entrance::{Entrance, Entrances};
 use crate::layout::{ClusterLayout, ShardLayout, limit};
-use crate::leases::Leases;
-use crate::messages::{Measured, Notice, Notices, Reply, Unused};
+use crate::leases::{Leases, Pulse};
+use crate::messages::{Measured, Notice, Reply, Unused};
 use crate::meter::Meters;
 use crate::node::Node;
 use crate::observe::{Watcher, Watchers};
 use crate::plugin::Attached;
 use crate::process::Process;
 use crate::quota::TenantQuotas;
+use crate::remote::LogLink;
 use crate::replica::{Replica, apply_observations};
-use crate::watchdog::Watched;
 
 /// Time that a stopping replica gives its connections to send their last replies.
 const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,13 +46,10 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Stack size of a worker. A guest may use 512 KiB of it, in addition to its callers.
 const STACK_BYTES: usize = 4 << 20;
 
-/// Maximum number of pending orders to a worker.
-pub(crate) const ORDERS_MAX: usize = 1024;
-
 /// State that the workers of a tenant share.
 pub(crate) struct Shared {
     pub(crate) id: TenantId,
-    pub(crate) process: Arc<Process>,
+    pub(crate) process: Process,
     pub(crate) node: Arc<Node>,
     pub(crate) leases: Arc<Leases>,
     pub(crate) watchers: Arc<Watchers>,
@@ -66,8 +60,9 @@ pub(crate) struct Shared {
 
 /// Handle of a worker, which ends when this is dropped.
 pub(crate) struct Worker {
-    pub(crate) orders: mpsc::Sender<WorkerOrder>,
-    pub(crate) watched: Arc<Watched>,
+    /// The node bounds these: it ends a tenant whose worker takes none for a minute.
+    pub(crate) orders: mpsc::UnboundedSender<WorkerOrder>,
+    pub(crate) pulse: Arc<Pulse>,
 }
 
 /// Order of a tenant to one of its workers.
@@ -93,8 +88,6 @@ pub(crate) struct ClusterConfig {
 pub(crate) struct ToHost {
     pub(crate) config: Arc<ClusterConfig>,
     pub(crate) shard: ShardLayout,
-    /// Bound port. `None` if all clients come through the entrance.
-    pub(crate) listener: Option<Arc<TcpListener>>,
     /// Entrance at which clients may wait already.
     pub(crate) entrance: Option<Entrance>,
     /// Whether the node knows that the shard sleeps.
@@ -111,8 +104,7 @@ pub(crate) struct Hosted {
 }
 
 impl Shared {
-    pub(crate) fn new(id: TenantId, process: Arc<Process>, notices: Notices) -> Arc<Self> {
-        let node = Node::new(notices);
+    pub(crate) fn new(id: TenantId, process: Process, node: Arc<Node>) -> Arc<Self> {
         Arc::new(Self {
             id,
             process,
@@ -120,7 +112,7 @@ impl Shared {
             watchers: Watchers::through(&node),
             entrances: Entrances::default(),
             quotas: Arc::default(),
-            meters: Meters::default(),
+            meters: Meters::new(),
             node,
         })
     }
@@ -134,17 +126,18 @@ impl Shared {
     }
 }
 
-impl Drop for Shared {
-    fn drop(&mut self) {
-        self.tell_usage();
+impl Worker {
+    pub(crate) fn order(&self, order: WorkerOrder) {
+        // Fails if the tenant has stopped.
+        let _ = self.orders.send(order);
     }
 }
 
 impl ClusterConfig {
-    /// Whether layout and plugins are the very same, so that workers need no update.
+    /// Whether layout and plugins are the same, so that workers need no update.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         let plugins = |config: &Self| Vec::from_iter(config.plugins.iter().map(Arc::as_ptr));
-        Arc::ptr_eq(&self.layout, &other.layout) && plugins(self) == plugins(other)
+        self.layout == other.layout && plugins(self) == plugins(other)
     }
 }
 
@@ -163,90 +156,62 @@ impl Drop for Hosted {
         // First, so that a node that hears of the end finds no worker without a replica.
         drop(self.worker.take());
         if let Some(ended) = self.ended.take().filter(|_| self.unused.get().is_some()) {
-            // Fails if the node has stopped.
-            let _ = ended.send(Unused);
+            ended.send(Unused);
         }
     }
 }
 
 /// Worker as its thread has it.
-struct Thread {
-    parts: WorkerParts,
-    runtime: Runtime,
-    hosted: Vec<ToHost>,
-}
-
 struct WorkerParts {
     shared: Arc<Shared>,
-    watched: Arc<Watched>,
+    pulse: Arc<Pulse>,
+    log: Arc<LogLink>,
     watcher: Arc<Watcher>,
     stop: watch::Receiver<bool>,
     /// The worker ends when the channel is closed.
-    orders: mpsc::Receiver<WorkerOrder>,
+    orders: mpsc::UnboundedReceiver<WorkerOrder>,
 }
 
-/// Starts a worker without replicas. It stops when `stop` is set or closed.
-pub(crate) fn start(shared: &Arc<Shared>, tenant_name: &str, stop: watch::Receiver<bool>) -> io::Result<Arc<Worker>> {
-    let (watched, (sender, orders)) = (
-        Watched::new(tenant_name, &shared.process.heaps),
-        mpsc::channel(ORDERS_MAX),
-    );
-    let (parks, wakes, heap) = (
-        Arc::clone(&watched.pulse),
-        Arc::clone(&watched.pulse),
-        Arc::clone(&watched.heap),
-    );
-    let runtime = Builder::new_current_thread()
-        .enable_all()
-        // The threads for blocking work load snapshots.
-        .on_thread_start(move || heap.enter())
-        .on_thread_park(move || parks.set_awake(false))
-        .on_thread_unpark(move || wakes.set_awake(true))
-        .build()?;
+/// Starts the worker with this number, without replicas. It stops when `stop` is set or closed.
+pub(crate) fn start(shared: &Arc<Shared>, number: usize, stop: watch::Receiver<bool>) -> io::Result<Arc<Worker>> {
+    let (pulse, (sender, orders)) = (Arc::<Pulse>::default(), mpsc::unbounded_channel());
     let parts = WorkerParts {
         shared: Arc::clone(shared),
-        watched: Arc::clone(&watched),
+        pulse: Arc::clone(&pulse),
+        log: Arc::clone(shared.process.logs.get(number).ok_or(io::ErrorKind::NotFound)?),
         watcher: Watcher::new(&shared.watchers),
         stop,
         orders,
     };
-    let hosted = Vec::new();
-    // The thread waits for this.
-    let _ = start_thread()?.send(Thread { parts, runtime, hosted });
-    Ok(Arc::new(Worker {
-        orders: sender,
-        watched,
-    }))
+    let thread = thread::Builder::new().name("worker".to_owned()).stack_size(STACK_BYTES);
+    thread.spawn(move || match runtime(&parts.pulse) {
+        Ok(runtime) => work(parts, runtime),
+        // Drops its replicas, which the node starts again.
+        Err(error) => error!(tenant = %parts.shared.id, %error, "could not start a worker"),
+    })?;
+    Ok(Arc::new(Worker { orders: sender, pulse }))
 }
 
-/// Starts a thread that runs the worker which it is sent. The thread has the priority of the caller.
-fn start_thread() -> io::Result<SyncSender<Thread>> {
-    let (sender, worker) = sync_channel(1);
-    let thread = thread::Builder::new()
-        // All workers have the same name, because thread names are label values of a metric. Other metrics have the
-        // processor time of each tenant.
-        .name("worker".to_owned())
-        .stack_size(STACK_BYTES);
-    thread.spawn(move || worker.recv().map(work))?;
-    Ok(sender)
+fn runtime(pulse: &Arc<Pulse>) -> io::Result<Runtime> {
+    let (parks, wakes) = (Arc::clone(pulse), Arc::clone(pulse));
+    Builder::new_current_thread()
+        .enable_all()
+        .on_thread_park(move || parks.set_awake(false))
+        .on_thread_unpark(move || wakes.set_awake(true))
+        .build()
 }
 
-fn work(worker: Thread) {
-    let Thread {
-        mut parts,
-        runtime,
-        mut hosted,
-    } = worker;
-    let (watched, tenant) = (Arc::clone(&parts.watched), parts.shared.id);
-    watched.enter();
+fn work(mut parts: WorkerParts, runtime: Runtime) {
+    let (pulse, mut hosted) = (Arc::clone(&parts.pulse), Vec::new());
+    pulse.set_awake(true);
     loop {
-        let mut hosting = Hosting::new(Arc::clone(&parts.shared), Arc::clone(&watched));
+        let log = Arc::clone(&parts.log.log);
+        let mut hosting = Hosting::new(Arc::clone(&parts.shared), Arc::clone(&pulse), log);
         let running = async {
             // The sign of life is given here and not by a task, so that orders are taken with each one.
             tokio::select! {
                 biased;
-                () = watched.demoted() => Ended::Demoted,
-                never = watched.pulse.beat() => never,
+                never = pulse.beat() => never,
                 ended = run(&mut parts, &mut hosting, hosted) => ended,
             }
         };
@@ -257,19 +222,12 @@ fn work(worker: Thread) {
         match ended.unwrap_or(Ended::ByDefect) {
             Ended::Stopped => break,
             Ended::ByDefect => {
-                error!(%tenant, "a worker panicked, restarting it");
+                error!(tenant = %parts.shared.id, "a worker panicked, restarting it");
                 thread::sleep(RESTART_DELAY);
             }
-            Ended::Demoted => match runtime.block_on(parts.shared.process.supervisor.spawn(async { start_thread() })) {
-                Ok(Ok(thread)) => {
-                    warn!(%tenant, "restarting a worker that was stuck");
-                    return drop(thread.send(Thread { parts, runtime, hosted }));
-                }
-                failed => error!(%tenant, ?failed, "a worker that was stuck keeps the lowest priority"),
-            },
         }
     }
-    watched.pulse.set_awake(false);
+    pulse.set_awake(false);
     parts.watcher.watch(BTreeMap::new());
     runtime.shutdown_timeout(LAST_REPLIES_TIMEOUT);
 }
@@ -280,11 +238,10 @@ enum Ended {
     Stopped,
     /// A task that all replicas need has panicked.
     ByDefect,
-    /// The thread was stuck, and has the lowest priority now.
-    Demoted,
 }
 
 async fn run(parts: &mut WorkerParts, hosting: &mut Hosting, hosted: Vec<ToHost>) -> Ended {
+    tokio::task::spawn_local(Arc::clone(&parts.log).receive());
     let shared = Arc::clone(&parts.shared);
     hosted.into_iter().for_each(|hosted| hosting.host(hosted));
     let watcher = Arc::clone(&parts.watcher);
@@ -307,7 +264,6 @@ async fn run(parts: &mut WorkerParts, hosting: &mut Hosting, hosted: Vec<ToHost>
                 }
                 None => break None,
             },
-            () = parts.watched.heap.must_reload() => hosting.reload(),
             // A replica whose task has panicked would never commit again.
             ended = hosting.next_ended() => if let Err(panicked) = ended {
                 break Some(panicked);

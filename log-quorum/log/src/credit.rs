@@ -7,7 +7,7 @@
 ///
 /// An owner executes a write only while it has credit left. A single turn may exceed the credit, and an append is never
 /// refused for lack of it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize, serde::Deserialize)]
 pub struct Credit {
     limit_bytes: u64,
 }

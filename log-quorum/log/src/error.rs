@@ -6,7 +6,7 @@ use tenure_log_protocol::{NotHeld, Unsettled};
 use tenure_types::NodeId;
 
 /// Error of a call. `R` is the reason for a refusal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum CallError<R> {
     /// The log refused the call. This attempt changed nothing.
     #[error(transparent)]
@@ -40,7 +40,7 @@ impl CallError<NotHeld> {
 ///
 /// This is not a verdict: an owner keeps its records and the replies that wait for them, and resends from its first
 /// record without a verdict. Every call can be repeated unchanged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum Unknown {
     /// The group is overloaded.
     #[error("the log group is overloaded")]

@@ -121,7 +121,7 @@ pub trait Log: Send + Sync {
 }
 
 /// Verdict on an append, with the new credit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Appended {
     /// Final verdict for the records that it covers.
     pub verdict: AppendVerdict,
@@ -130,7 +130,7 @@ pub struct Appended {
 }
 
 /// Status of one stream, as reported by its leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct DescribeAnswer {
     /// Stream id.
     pub stream: StreamId,
@@ -139,7 +139,7 @@ pub struct DescribeAnswer {
 }
 
 /// Result of one renewal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RenewAnswer {
     /// Complete renewal. Two incarnations of a node may renew the same stream, and only one of them holds it.
     pub renew: Renew,
@@ -148,7 +148,7 @@ pub struct RenewAnswer {
 }
 
 /// Successful renewal: the sender still owned the stream after the call had arrived.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Renewed {
     /// Time from now until all leases of earlier owners have ended, by the leader's clock. `None` if the leader doesn't know it.
     ///

@@ -13,7 +13,7 @@ use crate::Unknown;
 pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
 
 /// Status of a stream, as reported by the leader of its group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct StreamStatus {
     /// Replicated state.
     pub description: Description,

@@ -17,7 +17,7 @@ pub const TAIL_BATCH_PAYLOAD_BYTES_MAX: usize = 1 << 20;
 pub type Tailing = BoxStream<'static, Result<TailBatch, TailError>>;
 
 /// Consecutive committed records that follow the previous batch without a gap. Never empty.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct TailBatch {
     /// Position of the first record.
     pub first: Lsn,
@@ -35,7 +35,7 @@ impl TailBatch {
 }
 
 /// Error that ended a reader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum TailError {
     /// The next record was trimmed. The reader has to start from a snapshot.
     #[error("the records up to {trim} are trimmed")]

@@ -10,7 +10,7 @@ use crate::ownership::SenderStatus;
 use crate::{Chain, Fenced, Record, Sender, Stream};
 
 /// Records for the positions after `prev_lsn`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Append {
     /// Stream id.
     pub stream: StreamId,
@@ -76,7 +76,7 @@ impl Append {
 }
 
 /// Final answer to an append.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum AppendVerdict {
     /// The records that the sender closed in this epoch, up to and including `lsn`, are committed.
     Ok {
@@ -88,7 +88,7 @@ pub enum AppendVerdict {
 }
 
 /// The append changed nothing, and the outcome of its records is unknown: an earlier or later attempt may have added them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum Unsettled {
     /// Preceding records are missing. The sender must resend from its first record without a verdict.
     #[error("append does not follow the tail: the stream has {} records so far", Lsn::count(*.tail))]
@@ -135,7 +135,7 @@ impl Unsettled {
 }
 
 /// Defect of an append that makes it invalid for any stream. A bug of the sender.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum Malformed {
     /// The append has no records.
     #[error("the append has no records")]

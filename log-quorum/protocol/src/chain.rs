@@ -8,7 +8,7 @@ use tenure_types::StreamId;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// Running 64-bit checksum of a stream, up to and including one record. Equal chains mean equal histories.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Chain(u64);
 
 impl Chain {

@@ -7,7 +7,7 @@ use tenure_types::{StreamId, TenantId};
 use crate::limits::STREAMS_MAX;
 
 /// Creates a stream without owner and records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Create {
     /// Stream id.
     pub stream: StreamId,
@@ -29,7 +29,7 @@ impl Create {
 }
 
 /// Reason why a stream was not created.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum CreateRefused {
     /// A stream with this id exists and has other properties.
     #[error("the stream already exists, for {tenant}, with restore window: {restore_window}")]

@@ -7,7 +7,7 @@ use tenure_types::{LeaseLength, Lsn, StreamId, TenantId};
 use crate::{Chain, Ownership, Stream};
 
 /// State of a stream on this node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Description {
     /// Stream id.
     pub stream: StreamId,

@@ -8,7 +8,7 @@ use tenure_types::{Epoch, LeaseLength, Lsn, Owner, StreamId};
 use crate::{Chain, Ownership, Stream, StreamTable, WaitOut};
 
 /// Makes `owner` the owner of the next epoch if `expect_epoch` is still the current one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Fence {
     /// Stream id.
     pub stream: StreamId,
@@ -36,7 +36,7 @@ impl Fence {
 }
 
 /// Origin of a fence, and the condition that it adds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Nomination {
     /// The control plane chose the owner, which may still have to catch up.
     ByControlPlane,
@@ -51,7 +51,7 @@ pub enum Nomination {
 }
 
 /// Successful fence: its owner holds `epoch`. A repeated fence gets the same answer, except for the tail.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Granted {
     /// New epoch.
     pub epoch: Epoch,
@@ -70,7 +70,7 @@ pub struct Granted {
 }
 
 /// Reason why a fence changed nothing. The same call never succeeds later; a contender has to read the state of the stream again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum FenceRefused {
     /// The expected epoch is not the current one: another contender won.
     #[error("fence lost: epoch {expected} was expected, but the stream is in epoch {epoch}, {}", owned_by(*.owner))]

@@ -10,7 +10,7 @@ use tenure_types::{Epoch, Incarnation, LeaseLength, Lsn, Owner};
 use crate::limits::OWNERSHIPS_MAX;
 
 /// Time that a new owner must wait, after it has learned of its fence, before it does anything that others can see.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum WaitOut {
     /// Zero wait: this is the first epoch of the stream, or the preceding one was released, so no other lease can be valid.
     Nothing,
@@ -20,7 +20,7 @@ pub enum WaitOut {
 }
 
 /// Epoch of a stream with its owner and terms.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Ownership {
     /// Epoch number.
     pub epoch: Epoch,
@@ -37,7 +37,7 @@ pub struct Ownership {
 }
 
 /// Answer to a sender whose epoch has ended or never belonged to it. Final: nothing that it sends in this epoch will be accepted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Fenced {
     /// Current epoch of the stream. Equals that of the sender if it was released, or belongs to another incarnation.
     pub epoch: Epoch,
@@ -63,7 +63,7 @@ impl fmt::Display for Fenced {
 }
 
 /// Reason why a sender doesn't hold a stream. Answer to a Renew or Release that doesn't come from the owner.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum NotHeld {
     /// The epoch of the sender has ended. Final.
     #[error("{0}")]

@@ -16,7 +16,7 @@ use crate::limits::RECORD_OVERHEAD_BYTES;
 const HEAD_BYTES: usize = 50;
 
 /// Version of the payload format and of the replay rules for its effects.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct EngineVersion(u16);
 
 impl EngineVersion {
@@ -69,7 +69,7 @@ impl Draft {
 }
 
 /// Record of a stream. Its bytes and boundaries never change after it was sent.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Record {
     /// Epoch in which the owner executed the commands.
     pub epoch: Epoch,
@@ -80,6 +80,7 @@ pub struct Record {
     /// Version of the payload.
     pub engine_version: EngineVersion,
     /// Effects of one batch of writes, which become visible together.
+    #[serde(with = "payload")]
     pub payload: Bytes,
     /// Chain checksum up to and including this record, computed by the owner.
     pub chain: Chain,
@@ -121,6 +122,20 @@ impl Record {
             free = rest;
         }
         head
+    }
+}
+
+/// Encoding of a payload as one string of bytes. The feature `serde` of `bytes` would make the first build of its users wait for serde.
+mod payload {
+    use bytes::Bytes;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<W: Serializer>(payload: &Bytes, serializer: W) -> Result<W::Ok, W::Error> {
+        serializer.serialize_bytes(payload)
+    }
+
+    pub(super) fn deserialize<'de, R: Deserializer<'de>>(deserializer: R) -> Result<Bytes, R::Error> {
+        <&[u8]>::deserialize(deserializer).map(Bytes::copy_from_slice)
     }
 }
 

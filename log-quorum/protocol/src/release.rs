@@ -9,7 +9,7 @@ use crate::ownership::SenderStatus;
 use crate::{NotHeld, Stream};
 
 /// Releases `epoch`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Release {
     /// Stream id.
     pub stream: StreamId,
@@ -20,7 +20,7 @@ pub struct Release {
 }
 
 /// The epoch was released.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Released {
     /// Tail of the stream. It doesn't change until another epoch begins.
     pub lsn: Option<Lsn>,

@@ -9,7 +9,7 @@ use crate::ownership::SenderStatus;
 use crate::{NotHeld, Sender, Stream};
 
 /// Checks whether the sender still holds `epoch`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Renew {
     /// Stream id.
     pub stream: StreamId,

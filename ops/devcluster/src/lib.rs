@@ -20,5 +20,5 @@ pub use log_nodes::{LogNodes, LogNodesOptions, Profile};
 pub use pki::{Authority, IdentitySection, credentials_file};
 pub use platform::{Platform, PlatformOptions};
 pub use port::{Port, PortInUse, Ports};
-pub use process::{Process, State};
+pub use process::{Process, State, children};
 pub use snapshot_node::{SnapshotNode, SnapshotNodeOptions};

@@ -13,7 +13,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use rustix::process::{Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, pidfd_open, pidfd_send_signal, waitid};
+use rustix::process::{
+    Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, kill_process_group, pidfd_open, pidfd_send_signal, waitid,
+};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -123,9 +125,9 @@ impl Process {
         self.wait_ended(within).await
     }
 
-    /// Pauses the process (SIGSTOP) and waits until it has stopped running.
+    /// Pauses the process with its children (SIGSTOP), as on a frozen machine, and waits until it has stopped running.
     pub fn pause(&self) -> Result<()> {
-        self.signal(Signal::STOP)?;
+        self.signal_with_children(Signal::STOP)?;
         // Also return if the process ends. Don't reap it, which is up to the supervisor thread.
         let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
         let changed = waitid(WaitId::PidFd(self.handle.as_fd()), options);
@@ -138,7 +140,14 @@ impl Process {
 
     /// Resumes the process after [`pause`](Self::pause) (SIGCONT).
     pub fn resume(&self) -> Result<()> {
-        self.signal(Signal::CONT)
+        self.signal_with_children(Signal::CONT)
+    }
+
+    fn signal_with_children(&self, signal: Signal) -> Result<()> {
+        self.signal(signal)?;
+        // Fails if the process leads no group. The id is still its own, since it has just got a signal.
+        let _ = kill_process_group(self.id, signal);
+        Ok(())
     }
 
     /// Sends a signal. Fails if the process has ended.
@@ -176,6 +185,26 @@ impl Process {
     fn tail(&self) -> String {
         format!("{}:\n{}", self.output.display(), self.last_lines(TAIL_LINES).join("\n"))
     }
+}
+
+/// Returns the ids of the children of a process, with their names. Zombies are left out.
+pub fn children(parent: u32) -> Vec<(u32, String)> {
+    let child = |entry: std::fs::DirEntry| {
+        let stat = std::fs::read_to_string(entry.path().join("stat")).ok()?;
+        // proc_pid_stat(5): id, name in parentheses, state, parent.
+        let (id, (name, fields)) = stat
+            .split_once(" (")
+            .and_then(|(id, rest)| Some((id, rest.rsplit_once(") ")?)))?;
+        let mut fields = fields.split(' ');
+        (fields.next()? != "Z" && fields.next()?.parse() == Ok(parent)).then_some((id.parse().ok()?, name.to_owned()))
+    };
+    Vec::from_iter(
+        std::fs::read_dir("/proc")
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(child),
+    )
 }
 
 impl Drop for Process {

@@ -665,34 +665,34 @@ tests:
     input_series:
       - {series: 'tenure_workers_stuck{instance="data-1", tenant="red"}', values: '0 1x20'}
       # One slow command, twice.
-      - {series: 'tenure_workers_stuck{instance="data-1", tenant="blue"}', values: '0 1 1 0 0 1 1 1 1 0x12'}
+      - {series: 'tenure_workers_stuck{instance="data-1", tenant="blue"}', values: '0 1 1 0 0 1 1 0x14'}
     alert_rule_test:
-      - {eval_time: 1m, alertname: TenureTenantThreadStuck}
+      - {eval_time: 30s, alertname: TenureTenantThreadStuck}
       - eval_time: 2m
         alertname: TenureTenantThreadStuck
         exp_alerts:
           - exp_labels: {severity: warning, instance: data-1, tenant: red}
             exp_annotations:
               summary: "A thread of tenant red on data node data-1 does not answer."
-              description: "Its shards there are down, or have failed over. Other tenants are served. A restart of the node ends the thread."
+              description: "Its shards there are down, or have failed over. Other tenants are served. The node starts the tenant again after a minute."
               runbook: ops/docs/operate/alerts.md#tenuretenantthreadstuck
 
-  - name: TenureTenantReloaded
+  - name: TenureTenantRestarted
     interval: 1m
     input_series:
-      - {series: 'tenure_workers_reloads_total{instance="data-1", tenant="red"}', values: '0 0 1x20'}
-      - {series: 'tenure_workers_reloads_total{instance="data-1", tenant="blue"}', values: '0x22'}
+      - {series: 'tenure_tenant_restarts_total{reason="memory", instance="data-1", tenant="red"}', values: '0 0 1x20'}
+      - {series: 'tenure_tenant_restarts_total{reason="memory", instance="data-1", tenant="blue"}', values: '0x22'}
     alert_rule_test:
-      - {eval_time: 1m, alertname: TenureTenantReloaded}
+      - {eval_time: 1m, alertname: TenureTenantRestarted}
       - eval_time: 3m
-        alertname: TenureTenantReloaded
+        alertname: TenureTenantRestarted
         exp_alerts:
-          - exp_labels: {severity: warning, instance: data-1, tenant: red}
+          - exp_labels: {severity: warning, instance: data-1, tenant: red, reason: memory}
             exp_annotations:
-              summary: "Data node data-1 lacked memory, and has loaded the shards of tenant red again."
-              description: "That tenant held most beyond its limits. Its clients had to connect again; no acknowledged write is lost."
-              runbook: ops/docs/operate/alerts.md#tenuretenantreloaded
-      - {eval_time: 20m, alertname: TenureTenantReloaded}
+              summary: "Data node data-1 has started the process of tenant red again: memory."
+              description: "Its clients had to connect again; no acknowledged write is lost. Other tenants noticed nothing."
+              runbook: ops/docs/operate/alerts.md#tenuretenantrestarted
+      - {eval_time: 20m, alertname: TenureTenantRestarted}
 
   - name: TenureTenantCodeBlocked
     interval: 15s

@@ -356,25 +356,25 @@ groups:
           description: "New scripts and functions get `-TRYAGAIN` there; cached ones work. The log of the node has the reason."
           runbook: ops/docs/operate/alerts.md#tenurescriptcompilerfailing
 
-      # One command on a very large value can take longer than 10 s, but not a minute.
+      # One command on a very large value can take longer than 10 s, but not much. After a minute the node ends the process.
       - alert: TenureTenantThreadStuck
         expr: sum by (instance, zone, tenant) (tenure_workers_stuck) > 0
-        for: 1m
+        for: 30s
         labels:
           severity: warning
         annotations:
           summary: "A thread of tenant {{ $labels.tenant }} on data node {{ $labels.instance }} does not answer."
-          description: "Its shards there are down, or have failed over. Other tenants are served. A restart of the node ends the thread."
+          description: "Its shards there are down, or have failed over. Other tenants are served. The node starts the tenant again after a minute."
           runbook: ops/docs/operate/alerts.md#tenuretenantthreadstuck
 
-      - alert: TenureTenantReloaded
-        expr: sum by (instance, zone, tenant) (increase(tenure_workers_reloads_total[15m])) > 0
+      - alert: TenureTenantRestarted
+        expr: sum by (instance, zone, tenant, reason) (increase(tenure_tenant_restarts_total[15m])) > 0
         labels:
           severity: warning
         annotations:
-          summary: "Data node {{ $labels.instance }} lacked memory, and has loaded the shards of tenant {{ $labels.tenant }} again."
-          description: "That tenant held most beyond its limits. Its clients had to connect again; no acknowledged write is lost."
-          runbook: ops/docs/operate/alerts.md#tenuretenantreloaded
+          summary: "Data node {{ $labels.instance }} has started the process of tenant {{ $labels.tenant }} again: {{ $labels.reason }}."
+          description: "Its clients had to connect again; no acknowledged write is lost. Other tenants noticed nothing."
+          runbook: ops/docs/operate/alerts.md#tenuretenantrestarted
 
       - alert: TenureTenantCodeBlocked
         expr: max by (tenant, code) (tenure_tenant_code_blocked) > 0

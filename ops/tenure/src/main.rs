@@ -13,9 +13,10 @@ use std::io::IsTerminal;
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches};
+use clap::{CommandFactory, FromArgMatches, Subcommand};
 use rustix::fs::Mode;
 use tenure_program::wrap::{self, wrapped};
+use tenure_wiring::Child;
 
 use crate::commands::{Cli, Command};
 
@@ -25,7 +26,12 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Parses the command line. Help that goes to a file gets the full width, so that its examples stay valid.
 fn parse() -> Result<Cli, clap::Error> {
+    let name = std::env::args_os().nth(1).and_then(|name| name.into_string().ok());
     let command = match std::io::stdout().is_terminal() {
+        // A node has hundreds of children, and a client waits for their start. The whole tree of commands takes milliseconds and a MiB.
+        _ if name.is_some_and(|name| Child::has_subcommand(&name)) => {
+            Child::augment_subcommands(clap::Command::new("tenure"))
+        }
         true => Cli::command(),
         false => Cli::command().term_width(wrap::WIDTH),
     };

@@ -1,4 +1,4 @@
-//! Limits of the child processes that compile the code of tenants.
+//! Limits of the child processes that compile the code of tenants, or parse their files.
 //! Guarantees that such a process can't raise its limits, leaves no core file, and is the first that the kernel ends if the machine runs
 //! out of memory.
 
@@ -11,8 +11,7 @@ pub(crate) const THIS_PROGRAM: &str = "/proc/self/exe";
 
 /// Sets limits of this process. One that is lower already stays.
 pub(crate) fn confine(limits: &[(Resource, u64)]) -> io::Result<()> {
-    // Some containers don't allow these two. The limits hold without them. The name for `top` would be `exe`.
-    let _ = fs::write("/proc/self/comm", "tenure-compiler");
+    // Some containers don't allow this. The limits hold without it.
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
     for &(resource, max) in [(Resource::Core, 0)].iter().chain(limits) {
         // SIGXCPU, which can be distinguished from other signals, comes only if SIGKILL is due later.

@@ -5,11 +5,10 @@
 
 pub(super) mod config;
 mod control;
-pub(super) mod fault_handler;
 pub(super) mod health;
 pub(super) mod script_compiler;
-mod snapshot_source;
 mod surroundings;
+pub(super) mod tenant_process;
 
 use std::future;
 use std::path::PathBuf;
@@ -24,23 +23,21 @@ use tenure_identity::Credentials;
 use tenure_log::Log;
 use tenure_log_node::transport::{TcpDial, Timeouts, Traffic, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
-use tenure_plugin_host::PluginHost;
 use tenure_program::atomic_file::make_folder;
 use tenure_program::failure::{DEFECT, Failure, OrHint};
 use tenure_program::machine_clock::MachineClock;
 use tenure_program::parent::DieWithParent;
 use tenure_program::runtime;
 use tenure_program::stop_signals::StopSignals;
-use tenure_scripts::CompilerPool;
-use tenure_server::{Control, DataNode, DataNodeOptions, LogFactory, StartError};
+use tenure_server::{Control, DataNode, DataNodeOptions, LogFactory, ServeSnapshot, StartError};
 use tenure_types::{LeaseLength, NodeId};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tracing::info;
 
 use self::config::{Config, Profile};
-use self::snapshot_source::StoredSnapshots;
 use self::surroundings::{LogContact, follow_settings};
+use self::tenant_process::Processes;
 use crate::log_client::{addresses, no_client};
 use crate::metrics_port::{MetricsPort, Problem};
 use crate::platform_settings::PlatformSettings;
@@ -71,7 +68,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::read(&arguments.config)?;
     logging::start(config.log_format)?;
     let open_files_max = open_files::raise_limit();
-    // This thread only waits for signals. The shards have their own threads.
+    // This thread only waits for signals. Tenants have their own processes.
     let runtime = runtime::start()?;
     make_folder(&config.data_dir).or_hint(control::CHECK_DATA_DIR)?;
     let process = Process::new(&config.data_dir, &arguments.config, Config::read);
@@ -105,7 +102,7 @@ async fn run_node(
     let plane = &config.control;
     let channels = control_channels::open(&plane.addresses, &credentials, Traffic::Urgent)?;
     let metrics = config.metrics.as_ref().map(|metrics| metrics.listen);
-    let (control, _fault_handler) = plane.open(node, &config.data_dir, metrics)?;
+    let control = plane.open(node, &config.data_dir, metrics)?;
     let (log, made_log) = log_factory(config, &credentials)?;
     let contact = LogContact::default();
     info!(%node, profile = ?config.profile, "starting");
@@ -116,19 +113,15 @@ async fn run_node(
     };
     store.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
     let store = watch::Sender::new(store);
-    let snapshots = Arc::new(StoredSnapshots(store.subscribe()));
+    let current = store.subscribe();
+    let snapshots: ServeSnapshot = Arc::new(move |stream, socket| current.borrow().serve_newest(stream, socket));
     let options = options(config, node, open_files_max);
-    let command = Box::new(script_compiler::command);
-    let compiler = CompilerPool::new(command, memory::unused_bytes, metrics_port.registry());
-    let compiler = Arc::new(compiler.or_hint(DEFECT)?);
-    let data_node = DataNode::start(
-        options,
-        Arc::new(MachineClock),
-        log,
-        Some(snapshots),
-        compiler,
-        Arc::new(plugin_host),
-    );
+    let processes = Arc::new(Processes {
+        children: metrics_port.children().clone(),
+        log_format: config.log_format,
+        workers: config.workers,
+    });
+    let data_node = DataNode::start(options, Arc::new(MachineClock), log, Some(snapshots), processes);
     let data_node = data_node.map_err(not_started)?;
     register_metrics(&metrics_port, &data_node, &control).or_hint(DEFECT)?;
     let (accepts_clients, heard) = (data_node.accepts_clients(), contact.clone());
@@ -175,8 +168,7 @@ async fn run_node(
 }
 
 fn options(config: &Config, node: NodeId, open_files_max: usize) -> DataNodeOptions {
-    let offered_bytes = usize::try_from(config.control.memory_bytes).unwrap_or(usize::MAX);
-    let usable_bytes = usize::try_from(memory::usable_bytes()).unwrap_or(usize::MAX);
+    let (offered_bytes, usable_bytes) = (config.control.memory_bytes, memory::usable_bytes());
     let defaults = DataNodeOptions::new(node, rand::random());
     DataNodeOptions {
         workers: config.workers,
@@ -184,9 +176,9 @@ fn options(config: &Config, node: NodeId, open_files_max: usize) -> DataNodeOpti
         durable_copies: config.log.len() / 2 + 1,
         connections_max: open_files_max
             - (open_files_max / 8).clamp(RESERVED_FILES_MIN.min(open_files_max), RESERVED_FILES_MAX),
-        clients_memory_bytes_max: usable_bytes / 8,
+        clients_memory_bytes_max: usize::try_from(usable_bytes / 8).unwrap_or(usize::MAX),
         memory_bytes: config.control.memory_bytes,
-        // The last sixteenth is for the rest of the process, and for the time until a tenant has freed its memory.
+        // The last sixteenth is for the node itself, and for the time until a tenant has freed its memory.
         tenants_memory_bytes_max: offered_bytes.min(usable_bytes / 16 * 13) + usable_bytes / 8,
         listen: config.control.listen,
         zone: Arc::from(config.control.zone.as_str()),
@@ -261,17 +253,6 @@ fn not_started(error: StartError) -> Failure {
         StartError::Thread(_) => "check the limits for threads and open files of this machine",
     };
     Failure::new(error, hint)
-}
-
-/// Starts the runtime for the plugins of one tenant.
-fn plugin_host() -> Result<Arc<dyn tenure_plugin_abi::Compiler>, String> {
-    match PluginHost::new(tenure_plugin_host::Options::default()) {
-        Ok(host) => Ok(Arc::new(host)),
-        Err(error) => Err(format!(
-            "{:#}; check the limit for address space: ulimit -v",
-            anyhow!(error)
-        )),
-    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! Each reads its files, opens its ports, and passes them to the package that does the work. The other files here are
 //! used by several servers.
 
+mod children;
 mod confine;
 mod control;
 mod control_channels;
@@ -33,7 +34,7 @@ pub use self::control::config::Config as ControlConfig;
 use self::control::plugin_check;
 pub use self::data::LEASE_FAST;
 pub use self::data::health::check as check_health;
-use self::data::{fault_handler, script_compiler};
+use self::data::{script_compiler, tenant_process};
 use self::identity::Member;
 
 #[expect(missing_docs, reason = "clap would show them in the help")]
@@ -89,6 +90,8 @@ pub enum Child {
     ScriptCompiler {
         /// Maximum memory of the process, without its program and its stack.
         memory_bytes: u64,
+        #[command(flatten)]
+        parent: DieWithParent,
     },
     /// Parse the data of one job. Run by snapshotters.
     #[command(hide = true)]
@@ -98,9 +101,9 @@ pub enum Child {
         #[command(flatten)]
         parent: DieWithParent,
     },
-    /// Help a data node to install its handler of faults. Run by data nodes.
+    /// Run the replicas of one tenant. Run by data nodes.
     #[command(hide = true)]
-    FaultHelper(DieWithParent),
+    TenantProcess(tenant_process::Arguments),
     /// Succeed if the data node with this health port should get clients. Run by keepalived.
     #[command(hide = true)]
     HealthCheck { address: SocketAddr },
@@ -109,16 +112,17 @@ pub enum Child {
 impl Child {
     /// Runs the command to its end.
     pub fn run(self) -> Result<(), Failure> {
+        children::close_inherited();
         match self {
             Self::PluginCheck(arguments) => plugin_check::run(&arguments),
             Self::HealthCheck { address } => check_health(address).or_hint("tenure doctor says why"),
-            Self::ScriptCompiler { memory_bytes } => script_compiler::run(memory_bytes),
+            Self::ScriptCompiler { memory_bytes, parent } => {
+                parent.apply().and_then(|()| script_compiler::run(memory_bytes))
+            }
             Self::SnapshotParser { memory_bytes, parent } => {
                 parent.apply().and_then(|()| snapshot::parser::run(memory_bytes))
             }
-            Self::FaultHelper(parent) => parent
-                .apply()
-                .and_then(|()| fault_handler::run_helper().or_hint("see tenure server data --help")),
+            Self::TenantProcess(arguments) => tenant_process::run(&arguments),
         }
     }
 }

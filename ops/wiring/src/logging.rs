@@ -19,7 +19,7 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt};
 
-const FILTER_VARIABLE: &str = "TENURE_LOG";
+pub(crate) const FILTER_VARIABLE: &str = "TENURE_LOG";
 /// Default filter. openraft logs its whole state at info level, with every vote, and warns of each heartbeat to a machine that is lost.
 const FILTER_DEFAULT: &str = "info,openraft=warn,openraft::core::heartbeat=error";
 

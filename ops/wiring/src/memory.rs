@@ -11,14 +11,6 @@ pub(super) fn usable_bytes() -> u64 {
     limit_bytes().map_or(machine, |limit| limit.min(machine))
 }
 
-/// Returns the memory that this process may use and doesn't use now, in bytes. 0 if that is unknown.
-pub(super) fn unused_bytes() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let resident_kib = resident.and_then(|text| text.trim_end_matches("kB").trim().parse::<u64>().ok());
-    resident_kib.map_or(0, |kib| usable_bytes().saturating_sub(kib << 10))
-}
-
 /// Returns the limit of this process' cgroups, in bytes.
 pub(super) fn limit_bytes() -> Option<u64> {
     lowest_limit(
@@ -53,11 +45,6 @@ fn lowest_limit(memberships: &str, mount: &Path) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_memory_of_this_process_is_not_unused() {
-        assert!((1..usable_bytes()).contains(&unused_bytes()));
-    }
 
     #[test]
     fn the_lowest_limit_on_the_way_to_the_root_counts() {

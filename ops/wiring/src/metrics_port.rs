@@ -33,6 +33,7 @@ use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
 use self::threads::Threads;
+use crate::children::Children;
 
 /// Limits on connections. Two Prometheus servers and a person need less.
 const BOUNDS: Bounds = Bounds {
@@ -70,6 +71,7 @@ impl MetricsPortText {
 /// Metrics of a process, and the port that serves them, if one is configured.
 pub(crate) struct MetricsPort {
     state: Arc<HandlerState>,
+    children: Children,
     serving: Option<(watch::Sender<bool>, JoinHandle<()>)>,
 }
 
@@ -101,7 +103,8 @@ impl MetricsPort {
         credentials: &Credentials,
     ) -> Result<Self, Failure> {
         let registry = Registry::new();
-        register_process_metrics(&registry, role, name).or_hint(DEFECT)?;
+        let children = Children::default();
+        register_process_metrics(&registry, role, name, &children).or_hint(DEFECT)?;
         register_certificate_metric(&registry, credentials).or_hint(DEFECT)?;
         let token_sha256 = text.and_then(|text| text.token_file.as_deref()).map(read_token);
         let state = Arc::new(HandlerState {
@@ -114,12 +117,21 @@ impl MetricsPort {
         });
         let serving = text.map(|text| serve(text.listen, credentials, Arc::clone(&state)));
         let serving = serving.transpose()?;
-        Ok(Self { state, serving })
+        Ok(Self {
+            state,
+            children,
+            serving,
+        })
     }
 
     /// Returns the registry for metrics.
     pub(crate) fn registry(&self) -> &Registry {
         &self.state.registry
+    }
+
+    /// Returns the children whose processor time and memory are shown.
+    pub(crate) fn children(&self) -> &Children {
+        &self.children
     }
 
     /// Sets the function that runs before each scrape. Only the first call has an effect.
@@ -155,7 +167,12 @@ impl MetricsPort {
     }
 }
 
-fn register_process_metrics(registry: &Registry, role: &str, name: &str) -> Result<(), prometheus::Error> {
+fn register_process_metrics(
+    registry: &Registry,
+    role: &str,
+    name: &str,
+    children: &Children,
+) -> Result<(), prometheus::Error> {
     let build = Opts::new(
         "tenure_build_info",
         "Version, role and name of this process. The value is always 1.",
@@ -166,7 +183,17 @@ fn register_process_metrics(registry: &Registry, role: &str, name: &str) -> Resu
     let build = IntGauge::with_opts(build)?;
     build.set(1);
     registry.register(Box::new(build))?;
-    registry.register(Box::new(Threads::new()?))?;
+    registry.register(Box::new(Threads::new(children.clone())?))?;
+    let (children, help) = (
+        children.clone(),
+        "Memory that the child processes hold, without the pages of files.",
+    );
+    let bytes = move || children.list().iter().map(|child| child.memory_bytes()).sum::<u64>() as f64;
+    registry.register(Box::new(PullingGauge::new(
+        "tenure_children_memory_bytes",
+        help,
+        Box::new(bytes),
+    )?))?;
     registry.register(Box::new(ProcessCollector::for_self()))
 }
 

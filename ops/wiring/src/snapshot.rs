@@ -29,6 +29,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use self::config::Config;
+use crate::children::Children;
 use crate::log_client::{addresses, no_client};
 use crate::metrics_port::MetricsPort;
 use crate::platform_settings::{NO_STORE, PlatformSettings, watch_store};
@@ -115,7 +116,13 @@ async fn run_snapshotter(
         process.set_store(None);
         let location = own_store.as_ref().map_or_else(|| settings.location(), Ok)?;
         let (snapshotter, watched) = (
-            snapshotter(config, node, &credentials, location.open()?)?,
+            snapshotter(
+                config,
+                node,
+                &credentials,
+                location.open()?,
+                metrics_port.children().clone(),
+            )?,
             location.open()?,
         );
         snapshotter.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
@@ -132,7 +139,13 @@ async fn run_snapshotter(
     Ok(end)
 }
 
-fn snapshotter(config: &Config, node: NodeId, credentials: &Credentials, store: Store) -> Result<Snapshotter, Failure> {
+fn snapshotter(
+    config: &Config,
+    node: NodeId,
+    credentials: &Credentials,
+    store: Store,
+    children: Children,
+) -> Result<Snapshotter, Failure> {
     let mut options = config.options(node);
     options.platform = credentials.grant().platform.to_string();
     let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), Timeouts::BETWEEN_NODES);
@@ -147,6 +160,6 @@ fn snapshotter(config: &Config, node: NodeId, credentials: &Credentials, store: 
         Arc::new(log.map_err(no_client)?),
         store,
         Arc::new(MachineClock),
-        Arc::new(parser::start),
+        Arc::new(move |socket, memory_bytes| parser::start(&children, socket, memory_bytes)),
     ))
 }

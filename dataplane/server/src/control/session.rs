@@ -22,7 +22,6 @@ use tracing::{debug, info, warn};
 use super::fetch::Source;
 use super::{Acceptance, Control, DesiredFileError, users_generation};
 use crate::generated::nodes_client::NodesClient;
-use crate::layout::Scope;
 use crate::node::DataNode;
 use crate::plugins::PluginReport;
 
@@ -117,12 +116,11 @@ impl Control {
     pub(super) async fn send_reports(&self, node: &DataNode, ups: &mpsc::Sender<Up>) {
         let (mut wanted, mut applied) = (self.received.wanted.subscribe(), self.applied.subscribe());
         let mut refused = self.received.refused.subscribe();
-        let crashes = self.crashes.to_wire();
-        let needs_whole = refused.borrow().is_some() || !crashes.is_empty() || users_generation(&wanted.borrow()) > 0;
+        let needs_whole = refused.borrow().is_some() || users_generation(&wanted.borrow()) > 0;
         let generation = if needs_whole { 0 } else { self.generation() };
         let (hello, mut is_partial) = (
             self.introduction
-                .hello(node.tenants.process.settings.engine_version, crashes, generation),
+                .hello(node.tenants.process.settings.engine_version, generation),
             false,
         );
         if ups.send(up(up::Message::Hello(hello))).await.is_err() {
@@ -175,15 +173,7 @@ impl Control {
             match message {
                 Some(down::Message::Desired(desired)) => match self.accept(desired).await {
                     Ok(Acceptance::OutOfStep) => return Ended::NewerUsers,
-                    Ok(acceptance) => {
-                        debug!(?acceptance, "received the desired state");
-                        // The control plane stores the crashes of a node before it sends anything.
-                        if self.crashes.forget() {
-                            self.received
-                                .wanted
-                                .send_modify(|_| *self.received.unapplied() = Scope::default());
-                        }
-                    }
+                    Ok(acceptance) => debug!(?acceptance, "received the desired state"),
                     Err(error) => return Ended::NotStored(error),
                 },
                 Some(down::Message::Change(change)) => match self.accept_change(change).await {

@@ -51,15 +51,13 @@ impl World {
     fn node_with(&self, options: DataNodeOptions, log: impl Log + Clone + 'static) -> DataNode {
         let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
         let clock = Arc::clone(&self.clock);
-        DataNode::start(
-            options,
-            clock,
-            factory,
-            None,
-            tenure_tenant::testing::compiler(),
-            host(self.compiler.clone()),
-        )
-        .unwrap()
+        let tenants = crate::InProcess(crate::Parts {
+            clock: Arc::clone(&clock) as _,
+            read_snapshot: None,
+            compiler: Some(tenure_tenant::testing::compiler()),
+            plugin_host: host(self.compiler.clone()),
+        });
+        DataNode::start(options, clock, factory, None, Arc::new(tenants)).unwrap()
     }
 
     fn control(&self) -> Control {

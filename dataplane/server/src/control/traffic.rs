@@ -33,9 +33,14 @@ impl Control {
             let (at, mut replicas) = (Instant::now(), Vec::new());
             // The totals of a busy worker that misses a round stay, so that the next one has its traffic.
             known.retain(|_, totals| at.duration_since(totals.at) < 10 * INTERVAL);
-            let workers = node.tenants.measure().await;
-            for measured in workers.into_iter().filter_map(|worker| worker.replicas).flatten() {
-                let (stream, totals) = (measured.report.stream, Totals::of(measured, at));
+            let workers = node
+                .tenants
+                .measure()
+                .await
+                .into_iter()
+                .flat_map(|tenant| tenant.workers);
+            for measured in workers.flatten().flatten() {
+                let (stream, totals) = (measured.report.stream, Totals::of(&measured, at));
                 replicas.extend(known.get(&stream).and_then(|before| totals.since(before, stream)));
                 known.insert(stream, totals);
             }
@@ -60,16 +65,16 @@ struct Totals {
 }
 
 impl Totals {
-    fn of(measured: Measured, at: Instant) -> Self {
+    fn of(measured: &Measured, at: Instant) -> Self {
         let (requests, errors) = (
             measured.counted.commands_processed.get(),
-            measured.errors.values().sum(),
+            measured.errors.values().copied().fold(0, u64::saturating_add),
         );
         Self {
             at,
             counts: [requests, errors, measured.stats.hits, measured.stats.misses],
-            reads: measured.tallied.reads.into_inner(),
-            writes: measured.tallied.writes.into_inner(),
+            reads: measured.tallied.reads.take(),
+            writes: measured.tallied.writes.take(),
         }
     }
 

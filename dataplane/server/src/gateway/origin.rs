@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tenure_tenant::forwarded::{Forwarded, ForwarderId, Header};
-use tenure_tenant::messages::{Handed, Offer, Platform, Reply};
+use tenure_tenant::messages::{Offer, Platform};
 use tenure_tenant::sockets::set_options;
 use tenure_types::{Host, NodeId, StreamId};
 use tokio::io::AsyncWriteExt;
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::resolver::Resolver;
-use crate::entrances::Entrances;
+use crate::entrances::{Accepted, Entrances};
 use crate::layout::ReplicaLayout;
 
 /// Timeout of a connection to a replica. After a power loss nobody answers, but a lost packet is repeated after a second. News of another
@@ -94,26 +94,26 @@ impl Origin {
         self.platform.borrow().host.clone()
     }
 
-    /// Whether the replica runs in this process, and takes the sockets of clients.
+    /// Whether the replica runs on this node, and takes the sockets of clients.
     pub(super) fn hosts(&self, replica: &ReplicaLayout, stream: StreamId) -> bool {
         replica.node == self.node && self.entrances.has(stream)
     }
 
-    /// Offers a client to a replica that this process hosts. Returns the channel for its socket, or `None` if it is not accepted.
+    /// Offers a client to a replica on this node. Returns `None` if it is not accepted.
     pub(super) async fn offer(
         &self,
         replica: &ReplicaLayout,
         stream: StreamId,
         forwarded: Forwarded,
-    ) -> Option<Reply<Handed>> {
-        let (header, addresses) = (Some(self.header(replica, stream, Some(forwarded))), forwarded);
-        self.entrances
-            .offer(Offer {
-                stream,
-                header,
-                addresses,
-            })
-            .await
+    ) -> Option<Accepted> {
+        let header = self.header(replica, stream, Some(forwarded));
+        let offer = Offer {
+            stream,
+            header: Some(header),
+            sender: self.platform.borrow().sender_of(&header),
+            addresses: forwarded,
+        };
+        self.entrances.offer(offer).await
     }
 
     fn header(&self, replica: &ReplicaLayout, stream: StreamId, forwarded: Option<Forwarded>) -> Header {

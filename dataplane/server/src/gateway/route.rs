@@ -1,28 +1,28 @@
-//! Route of a client's bytes to its primary: copied by the gateway, or read by a replica in this process from the client's own socket.
+//! Route of a client's bytes to its primary: copied by the gateway, or read by a replica on this node from the client's own socket.
 //! Guarantees that the gateway can end the connection in both cases, also if the thread of the replica is stuck.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::{self, Shutdown};
 use std::time::Duration;
 
-use tenure_lobby::{Closer, Replayed};
-use tenure_tenant::messages::Handed;
+use futures::FutureExt;
+use futures::future::{Fuse, FusedFuture};
+use tenure_lobby::{Closer, Replayed, Seat};
+use tenure_tenant::messages::{Answer, reply};
 use tokio::net::TcpStream;
-use tokio::sync::oneshot;
-use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::timeout;
 
 use super::counters::Counters;
 use super::pipes::Pipes;
+use crate::entrances::Accepted;
 
 /// Replica that has accepted a client.
 #[derive(Debug)]
 pub(super) enum Reached {
     /// Connection to a replica that has the client's first bytes.
     Remote(TcpStream),
-    /// Channel for the client's socket.
-    Local(oneshot::Sender<Handed>),
+    /// Replica that gets the client's socket.
+    Local(Accepted),
 }
 
 /// Route of a connection, which ends when this is dropped.
@@ -33,7 +33,7 @@ pub(super) enum Route {
         /// Second handle of the client's socket.
         socket: net::TcpStream,
         /// Closed when the replica has ended the connection.
-        is_open: oneshot::Receiver<Infallible>,
+        is_open: Fuse<Answer<()>>,
     },
 }
 
@@ -43,7 +43,7 @@ impl Drop for Route {
             Self::Copied(pipes, closer) => closer.close(&pipes.client),
             // A replica that has ended the connection lets the socket linger.
             Self::Direct { socket, is_open } => {
-                if is_open.try_recv() == Err(TryRecvError::Empty) {
+                if !is_open.is_terminated() && is_open.now_or_never().is_none() {
                     // Fails if the client is gone.
                     let _ = socket.shutdown(Shutdown::Both);
                 }
@@ -59,13 +59,11 @@ impl Route {
             Reached::Remote(primary) => return Ok(Self::Copied(Pipes::new(client, primary), closer)),
             Reached::Local(replica) => replica,
         };
-        let (stream, (sender, is_open)) = (client.into_std()?, oneshot::channel());
+        let (stream, (sender, is_open)) = (client.into_std()?, reply());
         let socket = stream.try_clone()?;
         // If the replica has stopped meanwhile, the connection ends at once.
-        let _ = replica.send(Handed {
-            socket: Replayed { received, stream },
-            is_open: sender,
-        });
+        replica.hand(Replayed { received, stream }, Seat::default(), Some(sender));
+        let is_open = is_open.fuse();
         Ok(Self::Direct { socket, is_open })
     }
 

@@ -48,7 +48,7 @@ impl World {
                 crate::entrances::Entrances::default(),
             ),
             &watchers,
-            &Pools::for_tests(),
+            (&Pools::for_tests(), &Lobby::new(Pools::TEST_SEATS)),
             is_cut_off.subscribe(),
         );
         tokio::spawn(gateway.observe());

@@ -5,13 +5,15 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::join_all;
 use tenure_tenant::error_chain;
 use tenure_tenant::messages::Refused;
 use tenure_types::StreamId;
 use tokio::task::yield_now;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
 use super::DataNode;
@@ -19,6 +21,10 @@ use super::host_error::HostError;
 use super::hosted::{HostedCluster, Identity, Inventory};
 use crate::layout::{ClusterLayout, ClusterName, GatewayLayout, Layout, Scope};
 use crate::room::Reservation;
+use crate::tenants::Undelivered;
+
+/// Time for which a change of a cluster waits for its tenant, before the node goes on with others. A process that runs takes a millisecond.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Replicas that belong on this node.
 type Wanted = BTreeMap<StreamId, (Identity, Reservation)>;
@@ -31,8 +37,8 @@ impl DataNode {
         self.apply_part(layout, &Scope::default(), unchanged, || ()).await
     }
 
-    /// Like [`Self::apply`], but leaves alone what is out of scope. Calls `configured` once no request can run with an earlier
-    /// configuration of its cluster.
+    /// Like [`Self::apply`], but leaves alone what is out of scope. Calls `configured` once each tenant finds its new
+    /// configurations before any later order, such as a renewal of the lease on its users.
     pub(crate) async fn apply_part(
         &self,
         layout: Layout,
@@ -53,7 +59,7 @@ impl DataNode {
         let mut inventory = self.hosted.lock().await;
         self.reserve(&inventory, &wanted);
         update_clusters(&mut inventory, clusters, scope, &mut refused);
-        remove_unwanted(&mut inventory, &wanted, scope, &mut refused);
+        remove_unwanted(&mut inventory, &wanted, scope);
         configured();
         let mut wanted = Vec::from_iter(wanted);
         wanted.sort_by_key(|(stream, _)| inventory.removals.contains_key(stream));
@@ -65,7 +71,24 @@ impl DataNode {
             }
         }
         self.plugins.send_replace(self.hosted.lock().await.plugins());
+        refused.extend(self.unconfirmed(scope).await);
         refused
+    }
+
+    /// Waits for the tenants that have just got a change. Returns the clusters in scope whose tenants have not taken theirs.
+    async fn unconfirmed(&self, scope: &Scope) -> Vec<Refused> {
+        let sent = self.hosted.lock().await.unconfirmed.clone();
+        join_all(
+            sent.into_values()
+                .map(|(at, confirmed)| timeout_at(at + CONFIRM_TIMEOUT, confirmed)),
+        )
+        .await;
+        let unconfirmed = &mut self.hosted.lock().await.unconfirmed;
+        unconfirmed.retain(|_, (_, confirmed)| confirmed.clone().now_or_never().is_none());
+        let names = unconfirmed.keys().filter(|name| scope.has(name));
+        names
+            .map(|name| Refused::new(name.clone(), None, &Undelivered::Busy))
+            .collect()
     }
 
     /// Checks the clusters of a layout. Invalid ones keep their current configuration.
@@ -158,7 +181,7 @@ impl DataNode {
                 cluster: identity.cluster.name.clone(),
                 shard: identity.shard.clone(),
             };
-            let _closed = tokio::time::timeout_at(deadline, done).await.map_err(blocked)?;
+            let _closed = timeout_at(deadline, done).await.map_err(blocked)?;
         }
         let mut inventory = self.hosted.lock().await;
         let is_new = !inventory.replicas.contains_key(&stream);
@@ -189,7 +212,7 @@ fn update_clusters(
 }
 
 /// Removes the replicas in scope that the layout no longer has, or has with another identity.
-fn remove_unwanted(inventory: &mut Inventory, wanted: &Wanted, scope: &Scope, refused: &mut Vec<Refused>) {
+fn remove_unwanted(inventory: &mut Inventory, wanted: &Wanted, scope: &Scope) {
     inventory
         .removals
         .retain(|_, done| done.clone().now_or_never().is_none());
@@ -203,10 +226,8 @@ fn remove_unwanted(inventory: &mut Inventory, wanted: &Wanted, scope: &Scope, re
         }
     }
     for (stream, cluster) in unwanted {
-        match inventory.remove(stream) {
-            Ok(()) => info!(cluster = %cluster.name, %stream, "removing a shard"),
-            Err(error) => refused.push(Refused::new(cluster, Some(stream), &error)),
-        }
+        info!(cluster = %cluster.name, %stream, "removing a shard");
+        inventory.remove(stream);
     }
     inventory.close_unused_ports();
 }

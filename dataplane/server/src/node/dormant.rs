@@ -1,6 +1,6 @@
 //! Dormant replicas: asleep and without connections. They have only a layout and a report, and no worker, buffers or statistics.
 //! Guarantees that no client is lost when a replica becomes dormant or restarts: its entrance and port stay open, and a small task starts
-//! it on demand. A tenant whose replicas are all dormant has no thread.
+//! it on demand. A tenant whose replicas are all dormant has no process. A replica whose process has failed starts again, too.
 //!
 //! ```text
 //!   hosted, and can sleep ──▶ dormant ──a connection, an owner in the log, or no more sleep──▶ running
@@ -8,23 +8,21 @@
 //! ```
 
 use std::convert::Infallible;
-use std::net::TcpListener;
-use std::os::fd::OwnedFd;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::StreamExt;
 use tenure_log::Ownership;
-use tenure_tenant::messages::{ReplicaReport, Unused};
+use tenure_tenant::messages::ReplicaReport;
 use tenure_types::StreamId;
-use tokio::net::TcpStream;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::Mutex;
 use tokio::time::sleep;
 use tracing::debug;
 
 use super::hosted::Inventory;
+use crate::entrances::Needed;
 use crate::metrics::Dormant;
-use crate::tenants::Ended;
+use crate::tenants::{Ended, Ending};
 
 /// Pause before a failed start or poll is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -37,9 +35,8 @@ const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 pub(super) struct Keeper {
     pub(super) inventory: Weak<Mutex<Inventory>>,
     pub(super) stream: StreamId,
-    pub(super) listener: Option<Arc<TcpListener>>,
     /// Notified when the node or a client needs the replica. Its pointer also distinguishes this replica from others of the same stream.
-    pub(super) needed: Arc<Notify>,
+    pub(super) needed: Arc<Needed>,
 }
 
 impl Keeper {
@@ -48,32 +45,21 @@ impl Keeper {
         let stream = self.stream;
         loop {
             if let Some(ended) = ended {
-                let Unused = ended.await.ok()?;
-                self.with(|inventory| inventory.note_dormant(stream)).await?;
+                let ending = ended.await;
+                self.with(|inventory| inventory.note_ended(stream, ending)).await?;
+                if ending == Ending::Gone {
+                    sleep(RETRY_AFTER).await;
+                    self.needed.now.notify_one();
+                }
             }
-            tokio::select! {
-                () = self.connected() => {}
-                () = self.needed.notified() => {}
-            }
+            self.needed.now.notified().await;
             let started = self.with(|inventory| inventory.start(stream)).await?;
             if let Err(error) = &started {
                 debug!(%stream, %error, "could not start a dormant replica, retrying");
                 sleep(RETRY_AFTER).await;
-                self.needed.notify_one();
+                self.needed.now.notify_one();
             }
             ended = started.ok();
-        }
-    }
-
-    /// Resolves when a connection is pending at the port of the replica, or at once if the port can't be watched.
-    async fn connected(&self) {
-        let Some(listener) = &self.listener else {
-            return std::future::pending().await;
-        };
-        // A tokio listener can't wait for a connection without accepting it.
-        let socket = listener.try_clone().map(OwnedFd::from);
-        if let Ok(socket) = socket.and_then(|socket| TcpStream::from_std(socket.into())) {
-            let _ = socket.readable().await;
         }
     }
 
@@ -130,6 +116,7 @@ pub(super) async fn list(inventory: Weak<Mutex<Inventory>>) -> Vec<Dormant> {
     let dormant = dormant.filter_map(|(stream, replica)| {
         Some(Dormant {
             stream: *stream,
+            is_up: inventory.node.tenants.services.reports.is_asleep(*stream),
             cluster: Arc::clone(&inventory.clusters.get(&replica.identity.cluster)?.layout),
             shard: replica.identity.shard.clone(),
         })
@@ -157,14 +144,20 @@ impl Inventory {
             })
         });
         if cluster.layout.sleeps_after(stream).is_none() {
-            replica.entrance.needed.notify_one();
+            replica.entrance.needed.now.notify_one();
         }
     }
 
     /// Marks a replica as dormant after it has ended.
-    fn note_dormant(&self, stream: StreamId) {
-        if let Some(replica) = self.replicas.get(&stream) {
+    fn note_ended(&mut self, stream: StreamId, ending: Ending) {
+        if let Some(replica) = self.replicas.get_mut(&stream) {
             replica.entrance.set(None);
+            replica.is_known_asleep &= ending == Ending::Unused;
+        }
+        // Its process may have been ended before it had heard from the log.
+        if ending == Ending::Evicted {
+            self.unchecked.insert(stream);
+            self.unchecked_added.notify_one();
         }
         self.update_dormant(stream);
     }
@@ -192,7 +185,7 @@ impl Inventory {
                 self.node.tenants.services.reports.change_dormant(stream, settled);
                 replica.is_known_asleep = true;
             }
-            None => replica.entrance.needed.notify_one(),
+            None => replica.entrance.needed.now.notify_one(),
         }
         Some(())
     }

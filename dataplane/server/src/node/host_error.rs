@@ -3,10 +3,11 @@
 use std::io;
 use std::net::SocketAddr;
 
-use tenure_tenant::{Undelivered, UnusableCertificate};
+use tenure_tenant::UnusableCertificate;
 use tenure_types::StreamId;
 
 use crate::layout::LayoutError;
+use crate::tenants::Undelivered;
 
 /// Reason why a cluster or a replica isn't hosted.
 #[derive(Debug, thiserror::Error)]

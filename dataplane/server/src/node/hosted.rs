@@ -6,21 +6,22 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 
 use futures::FutureExt;
-use tenure_tenant::messages::{Order, ReplicaReport};
-use tenure_tenant::{Undelivered, check_certificate};
+use tenure_tenant::check_certificate;
+use tenure_tenant::messages::ReplicaReport;
 use tenure_types::{Incarnation, NodeId, StreamId};
 use tokio::sync::{Mutex, Notify};
+use tokio::time::Instant;
 use tracing::info;
 
 use super::dormant::Keeper;
 use super::host_error::HostError;
-use super::port::{Bound, NodePort};
+use super::port::NodePort;
 use crate::entrances::{Entrance, Entrances};
 use crate::gateway::Gateway;
 use crate::layout::{ClusterLayout, ClusterName, ShardLayout};
 use crate::plugins::{Attached, PluginService};
 use crate::task::Task;
-use crate::tenants::{Ended, Tenants};
+use crate::tenants::{Confirmed, Ended, Tenants, Undelivered};
 
 /// Clusters, replicas and ports of a node. Never locked during a wait, because clients of dormant replicas need it.
 pub(super) struct Inventory {
@@ -28,10 +29,11 @@ pub(super) struct Inventory {
     this: Weak<Mutex<Self>>,
     pub(super) clusters: BTreeMap<ClusterName, HostedCluster>,
     pub(super) replicas: BTreeMap<StreamId, HostedReplica>,
-    /// Ports of the replicas without a listener.
     ports: BTreeMap<u16, NodePort>,
     /// Replicas that are being removed.
     pub(super) removals: BTreeMap<StreamId, Ended>,
+    /// Newest change of each cluster that its tenant may not have taken yet, with the time at which it was sent.
+    pub(super) unconfirmed: BTreeMap<ClusterName, (Instant, Confirmed)>,
     /// Replicas that started dormant, and have no poll result yet.
     pub(super) unchecked: BTreeSet<StreamId>,
     pub(super) unchecked_added: Arc<Notify>,
@@ -60,9 +62,8 @@ pub(super) struct HostedCluster {
 #[derive(Debug)]
 pub(super) struct HostedReplica {
     pub(super) entrance: Entrance,
-    /// `None` if the replica started on the shared port. All of its clients then come through its entrance.
-    listener: Option<Arc<Bound>>,
     pub(super) identity: Identity,
+    began_on_shared_port: bool,
     /// Whether being dormant implies that its shard is asleep. False until the replica has run, or the log has confirmed that.
     pub(super) is_known_asleep: bool,
     keeper: Option<Task>,
@@ -91,6 +92,7 @@ impl Inventory {
                 replicas: BTreeMap::new(),
                 ports: BTreeMap::new(),
                 removals: BTreeMap::new(),
+                unconfirmed: BTreeMap::new(),
                 unchecked: BTreeSet::new(),
                 unchecked_added: Arc::default(),
             })
@@ -109,7 +111,8 @@ impl Inventory {
                 .filter_map(|shard| self.replicas.get(&shard.stream));
             let mut own = replicas.filter(|replica| replica.identity.cluster == name);
             if let Some(running) = own.find_map(|replica| replica.entrance.running()) {
-                running.link.configure(&cluster.layout, &cluster.plugins)?;
+                let confirmed = running.link.configure(&cluster.layout, &cluster.plugins)?;
+                self.unconfirmed.insert(name.clone(), (Instant::now(), confirmed));
             }
         }
         self.clusters.insert(name, cluster);
@@ -130,45 +133,32 @@ impl Inventory {
             address,
             source,
         };
-        let mut listener = None;
-        if known.map_or(identity.shares_port, |known| known.listener.is_none()) {
-            let only = (!identity.shares_port).then_some(stream);
-            if self.ports.get(&identity.port).is_none_or(|port| port.only != only) {
-                let port = NodePort::open(address, only, &self.node).map_err(unbound)?;
-                self.ports.insert(identity.port, port);
-            }
-        } else if known.is_none() {
-            let of_node = || Some(Arc::clone(&self.ports.get(&identity.port)?.bound));
-            let open = self
-                .partner_of(stream, identity)
-                .and_then(|partner| partner.listener.clone().or_else(of_node));
-            listener = Some(open.map_or_else(|| Bound::open(address), Ok).map_err(unbound)?);
-        }
+        self.open_port(stream, identity, address).map_err(unbound)?;
         if self.replicas.contains_key(&stream) {
             self.update_dormant(stream);
             return Ok(());
         }
         let (entrance, services) = (
-            self.node.entrances.open(stream),
+            (self.node.entrances).open(stream, identity.cluster.tenant, &self.node.tenants),
             Arc::clone(&self.node.tenants.services),
         );
         let keeper = Keeper {
             inventory: self.this.clone(),
             stream,
-            listener: listener.as_ref().map(|bound| Arc::clone(&bound.0)),
             needed: Arc::clone(&entrance.needed),
         };
         let replica = HostedReplica {
             entrance,
-            listener,
             identity: identity.clone(),
+            began_on_shared_port: identity.shares_port,
             is_known_asleep: false,
             keeper: None,
         };
         self.replicas.insert(stream, replica);
-        let ended = self
-            .begin(stream, &identity.cluster)
-            .inspect_err(|_| drop(self.replicas.remove(&stream)))?;
+        let ended = self.begin(stream, &identity.cluster).inspect_err(|_| {
+            self.replicas.remove(&stream);
+            self.close_unused_ports();
+        })?;
         let keeper = Task(services.runtime.spawn(keeper.run(ended).map(drop)));
         self.replicas
             .entry(stream)
@@ -181,11 +171,35 @@ impl Inventory {
         Ok(())
     }
 
-    /// Returns the other replica with the same address. The two share their port and their worker.
-    fn partner_of(&self, stream: StreamId, identity: &Identity) -> Option<&HostedReplica> {
-        let layout = &self.clusters.get(&identity.cluster)?.layout;
-        self.replicas
-            .get(&layout.partner_of(stream, self.node.tenants.process.settings.node)?)
+    /// Makes the port of a replica lead to it. Only the two replicas of an address in a resharding share a port that isn't the shared one.
+    fn open_port(&mut self, stream: StreamId, identity: &Identity, address: SocketAddr) -> std::io::Result<()> {
+        let node = self.node.tenants.process.settings.node;
+        let layout = self.clusters.get(&identity.cluster).map(|cluster| &cluster.layout);
+        let (partner, is_successor) = layout.map_or((None, false), |layout| {
+            (
+                layout.partner_of(stream, node),
+                layout.predecessor_of(stream, node).is_some(),
+            )
+        });
+        let mut is_open = false;
+        if let Some(port) = self.ports.get(&identity.port) {
+            port.replicas.send_modify(|replicas| match replicas {
+                None => is_open = identity.shares_port,
+                Some(_) if identity.shares_port => {}
+                Some(streams) => {
+                    if streams[..] == *partner.as_slice() {
+                        streams.insert(usize::from(is_successor), stream);
+                    }
+                    is_open = streams.contains(&stream);
+                }
+            });
+        }
+        if !is_open {
+            let replicas = (!identity.shares_port).then(|| vec![stream]);
+            self.ports
+                .insert(identity.port, NodePort::open(address, replicas, &self.node)?);
+        }
+        Ok(())
     }
 
     /// Starts a new replica, and returns a future of its end. `None` if it starts dormant.
@@ -195,7 +209,7 @@ impl Inventory {
             .clusters
             .get(cluster)
             .filter(|cluster| cluster.layout.sleeps_after(stream).is_some());
-        let incarnation = Incarnation::new(tenants.process.ids.next_seed());
+        let incarnation = Incarnation::new(tenants.process.seeds.next());
         let Some((cluster, incarnation)) = sleeper.zip(incarnation) else {
             return self.start(stream).map(Some);
         };
@@ -209,12 +223,11 @@ impl Inventory {
     /// Starts a dormant replica in its tenant, and returns a future of its end.
     pub(super) fn start(&mut self, stream: StreamId) -> Result<Ended, Undelivered> {
         let replica = self.replicas.get_mut(&stream).ok_or(Undelivered::Busy)?;
-        let listener = replica.listener.as_ref().map(|bound| Arc::clone(&bound.0));
+        let probation = replica.entrance.take_probation();
         let running = (self.clusters.get(&replica.identity.cluster).ok_or(Undelivered::Busy)).and_then(|cluster| {
+            let probation = probation.filter(|_| cluster.layout.sleeps_after(stream).is_some());
             let cluster = (&cluster.layout, &cluster.plugins[..]);
-            self.node
-                .tenants
-                .host(cluster, stream, listener, replica.is_known_asleep)
+            (self.node.tenants).host(cluster, stream, replica.is_known_asleep, probation)
         });
         replica.entrance.set(running.as_ref().ok().cloned());
         let ended = running?.ended;
@@ -223,22 +236,21 @@ impl Inventory {
         Ok(ended)
     }
 
-    /// Removes a replica, and closes its port at once: its worker may be busy for long, and another tenant may be given the port.
-    pub(super) fn remove(&mut self, stream: StreamId) -> Result<(), Undelivered> {
+    /// Removes a replica, and closes its entrance at once: its worker may be busy for long.
+    pub(super) fn remove(&mut self, stream: StreamId) {
+        // The entrance is dropped first, so that a port offers a client that is refused from now on to the successor.
         if let Some(running) = self
             .replicas
-            .get(&stream)
+            .remove(&stream)
             .and_then(|replica| replica.entrance.running())
         {
-            running.link.tenant.send(Order::Remove(stream))?;
+            running.link.remove(stream);
             self.removals.insert(stream, running.ended);
         }
-        self.replicas.remove(&stream);
         self.unchecked.remove(&stream);
         let services = &self.node.tenants.services;
         services.reports.remove(stream);
         services.room.remove(stream);
-        Ok(())
     }
 
     /// Returns the pending removal of a stream's previous replica, if any. Fails if its worker is stuck, so that nobody waits for it.
@@ -252,11 +264,16 @@ impl Inventory {
     /// Closes the ports that no replica needs any more.
     pub(super) fn close_unused_ports(&mut self) {
         let replicas = &self.replicas;
+        let shared = replicas.values().filter(|replica| replica.identity.shares_port);
+        let shared = BTreeSet::from_iter(shared.map(|replica| replica.identity.port));
         self.ports.retain(|port, open| {
-            let mut all = replicas.iter().filter(|(_, replica)| replica.listener.is_none());
-            all.any(|(stream, HostedReplica { identity, .. })| {
-                identity.port == *port && open.only == (!identity.shares_port).then_some(*stream)
-            })
+            let is_here = |stream: &StreamId| {
+                (replicas.get(stream))
+                    .is_some_and(|replica| (replica.identity.port, replica.identity.shares_port) == (*port, false))
+            };
+            open.replicas
+                .send_modify(|streams| streams.iter_mut().for_each(|streams| streams.retain(is_here)));
+            (open.replicas.borrow().as_ref()).map_or(shared.contains(port), |streams| !streams.is_empty())
         });
     }
 
@@ -291,7 +308,7 @@ impl HostedReplica {
     pub(super) fn can_become(&self, wanted: &Identity) -> bool {
         let own = &self.identity;
         let is_same_shard = (&own.cluster, &own.shard, own.seed) == (&wanted.cluster, &wanted.shard, wanted.seed);
-        let keeps_port = self.listener.is_none() || (own.port, own.shares_port) == (wanted.port, wanted.shares_port);
+        let keeps_port = self.began_on_shared_port || (own.port, own.shares_port) == (wanted.port, wanted.shares_port);
         is_same_shard && keeps_port && (wanted.is_retired || !own.is_retired)
     }
 }

@@ -1,86 +1,69 @@
-//! Ports of a node that lead to replicas: one for each replica, or one that those of standalone clusters share.
-//! Guarantees that a port can be opened again as soon as it is dropped. A connection to the shared port has a seat in the lobby until its
-//! replica has taken the socket, and is never decrypted on the way.
+//! Ports of a node that lead to replicas: one for each address, or one that the replicas of standalone clusters share.
+//! Guarantees that a port can be opened again as soon as it is dropped. A connection has a seat in the lobby from its start, and is never
+//! decrypted on the way. No tenant gets a port, or a key with which nodes sign headers.
 
 use std::io;
 use std::net::{self, SocketAddr};
 use std::sync::{Arc, Weak};
 
 use socket2::SockRef;
-use tenure_lobby::Replayed;
+use tenure_lobby::{Replayed, Seat};
 use tenure_tenant::forwarded::{ACCEPTED, Forwarded, read_header};
-use tenure_tenant::messages::{Handed, Offer};
+use tenure_tenant::messages::{Offer, Platform};
 use tenure_tenant::sockets::{BACKLOG, HANDSHAKE_TIMEOUT, HEADER_TIMEOUT, pause_after, prepared};
 use tenure_types::StreamId;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::oneshot;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::hosted::Surroundings;
-use crate::entrances::Entrances;
+use crate::entrances::{Accepted, Entrances};
 use crate::gateway::{Gateway, hello};
 use crate::task::Task;
 
-/// Port that is closed when this is dropped, whoever else has its socket.
-#[derive(Debug)]
-pub(super) struct Bound(pub(super) Arc<net::TcpListener>);
-
-/// Port whose connections the node passes to the entrances of replicas.
+/// Port whose connections the node passes to the entrances of replicas. Closed when this is dropped.
 #[derive(Debug)]
 pub(super) struct NodePort {
-    /// Stream of a replica that has got a port of its own while it was running. `None` for the shared port.
-    pub(super) only: Option<StreamId>,
+    /// Replicas at its address: one, or a predecessor and then its successor. `None` for the shared port.
+    pub(super) replicas: watch::Sender<Option<Vec<StreamId>>>,
     _accepting: Task,
-    pub(super) bound: Arc<Bound>,
+    listener: Arc<TcpListener>,
 }
 
 /// State that the connections of a port share.
 struct Router {
-    only: Option<StreamId>,
+    replicas: watch::Receiver<Option<Vec<StreamId>>>,
     entrances: Entrances,
+    platform: watch::Receiver<Arc<Platform>>,
     gateway: Weak<Gateway>,
 }
 
-impl Bound {
-    pub(super) fn open(address: SocketAddr) -> io::Result<Arc<Self>> {
-        let listener = net::TcpListener::bind(address)?;
-        listener.set_nonblocking(true)?;
-        // The standard library chooses a short queue. Another call changes that.
-        SockRef::from(&listener).listen(BACKLOG.into())?;
-        Ok(Arc::new(Self(Arc::new(listener))))
-    }
-}
-
-impl Drop for Bound {
+impl Drop for NodePort {
     fn drop(&mut self) {
-        // Linux then lets another socket listen there. Fails only if it is closed already.
-        let _ = SockRef::from(&*self.0).shutdown(net::Shutdown::Both);
+        // Linux then lets another socket listen there, although the task ends only later.
+        let _ = SockRef::from(&*self.listener).shutdown(net::Shutdown::Both);
     }
 }
 
 impl NodePort {
-    pub(super) fn open(address: SocketAddr, only: Option<StreamId>, node: &Surroundings) -> io::Result<Self> {
-        let runtime = &node.tenants.services.runtime;
-        let (bound, _entered) = (Bound::open(address)?, runtime.enter());
-        let (listener, lobby) = (
-            TcpListener::from_std(bound.0.try_clone()?)?,
-            node.tenants.process.pools.lobby.clone(),
-        );
+    pub(super) fn open(address: SocketAddr, replicas: Option<Vec<StreamId>>, node: &Surroundings) -> io::Result<Self> {
+        let (runtime, lobby) = (&node.tenants.services.runtime, node.tenants.process.lobby.clone());
+        let (_entered, replicas) = (runtime.enter(), watch::Sender::new(replicas));
+        let listener = Arc::new(TcpListener::from_std(listen(address)?)?);
         let router = Arc::new(Router {
-            only,
+            replicas: replicas.subscribe(),
             entrances: node.entrances.clone(),
+            platform: node.tenants.platform(),
             gateway: node.gateway.clone(),
         });
+        let port = Arc::clone(&listener);
         let accepting = async move {
             loop {
-                match prepared(listener.accept().await) {
+                match prepared(port.accept().await) {
                     Ok((socket, addresses)) => {
-                        let (router, seat) = (Arc::clone(&router), lobby.enter(addresses.client.ip()));
-                        tokio::spawn(async move {
-                            let passed = timeout(HANDSHAKE_TIMEOUT, router.pass_on(socket, addresses));
-                            seat.unless_evicted(passed).await;
-                        });
+                        let seat = lobby.enter(addresses.client.ip());
+                        tokio::spawn(Arc::clone(&router).pass_on(socket, addresses, seat));
                     }
                     Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
                     Err(error) => pause_after(&error).await,
@@ -89,44 +72,70 @@ impl NodePort {
             }
         };
         Ok(Self {
-            only,
+            replicas,
             _accepting: Task(runtime.spawn(accepting)),
-            bound,
+            listener,
         })
     }
 }
 
+fn listen(address: SocketAddr) -> io::Result<net::TcpListener> {
+    let listener = net::TcpListener::bind(address)?;
+    listener.set_nonblocking(true)?;
+    // The standard library chooses a short queue. Another call changes that.
+    SockRef::from(&listener).listen(BACKLOG.into())?;
+    Ok(listener)
+}
+
 impl Router {
-    /// Hands a socket to the replica that its first bytes name. Returns `None` if there is none, or if it has refused.
-    async fn pass_on(&self, mut socket: TcpStream, addresses: Forwarded) -> Option<()> {
-        let header = timeout(HEADER_TIMEOUT, read_header(&mut socket)).await;
+    /// Hands a socket to its replica. Returns `None` if there is none, or if it has refused.
+    async fn pass_on(self: Arc<Self>, mut socket: TcpStream, addresses: Forwarded, seat: Seat) -> Option<()> {
+        let finding = timeout(HANDSHAKE_TIMEOUT, self.find(&mut socket, addresses));
+        let (replica, received) = seat.unless_evicted(finding).await?.ok()??;
+        let stream = socket.into_std().ok()?;
+        replica.hand(Replayed { received, stream }, seat, None);
+        Some(())
+    }
+
+    /// Returns the replica that the port or the first bytes name, once it has accepted the client, and the bytes that it has to read again.
+    async fn find(&self, socket: &mut TcpStream, addresses: Forwarded) -> Option<(Accepted, Vec<u8>)> {
+        let header = timeout(HEADER_TIMEOUT, read_header(socket)).await;
         let header = header.unwrap_or(Ok(None)).ok()?;
-        let (stream, received) = match header.map(|header| header.stream).or(self.only) {
-            Some(stream) => (stream, Vec::new()),
+        let (own, mut received) = (self.replicas.borrow().clone(), Vec::new());
+        let streams = match own.or_else(|| Some(vec![header?.stream])) {
+            Some(streams) => streams,
             None => {
-                let hello = hello::read(&socket).await.ok()?;
+                let hello = hello::read(socket).await.ok()?;
                 let name = hello.server_name.as_deref();
                 let Some(stream) = name.and_then(|name| self.gateway.upgrade()?.stream_named(name)) else {
-                    hello::refuse_name(&mut socket, &hello).await;
+                    hello::refuse_name(socket, &hello).await;
                     return None;
                 };
-                (stream, hello.bytes)
+                received = hello.bytes;
+                vec![stream]
             }
         };
-        let replica = self
-            .entrances
-            .offer(Offer {
+        let sender = header.and_then(|header| self.platform.borrow().sender_of(&header));
+        for stream in streams {
+            let offer = Offer {
                 stream,
                 header,
+                sender,
                 addresses,
-            })
-            .await?;
-        if header.is_some_and(|header| header.forwarded.is_some()) {
-            socket.write_u8(ACCEPTED).await.ok()?;
+            };
+            match self.entrances.offer(offer).await {
+                Some(replica) => {
+                    if header.is_some_and(|header| header.forwarded.is_some()) {
+                        socket.write_u8(ACCEPTED).await.ok()?;
+                    }
+                    return Some((replica, received));
+                }
+                // A predecessor takes the clients of its successor, too, until it is removed.
+                None if self.entrances.has(stream) => break,
+                None => {}
+            }
         }
-        let (stream, (is_open, _)) = (socket.into_std().ok()?, oneshot::channel());
-        let socket = Replayed { received, stream };
-        replica.send(Handed { socket, is_open }).ok()
+        None
     }
 }
 
@@ -136,8 +145,8 @@ mod tests {
 
     #[test]
     fn many_clients_can_connect_at_once() {
-        let listener = Bound::open("127.0.0.1:0".parse().unwrap()).unwrap();
-        let address = listener.0.local_addr().unwrap();
+        let listener = listen("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = listener.local_addr().unwrap();
         let connect = |_| std::net::TcpStream::connect_timeout(&address, HANDSHAKE_TIMEOUT / 2).unwrap();
         let clients: Vec<_> = (0..500).map(connect).collect();
         assert_eq!(clients.len(), 500);

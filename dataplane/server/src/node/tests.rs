@@ -1,21 +1,25 @@
 //! A running node that gets new layouts, with its threads, its ports and an in-memory log. Its clock stands still, so leases don't expire.
+//! Its tenants are threads behind real sockets. The tests of the program `tenure` have processes.
 
 mod addresses;
 mod gateway;
-mod heap;
+mod hostile;
 mod isolation;
 mod many;
+mod processes;
 mod relay;
 mod sleep;
 mod stuck;
 mod tenants;
 
 use std::collections::BTreeSet;
+use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all, ready as ready_now};
+use futures::future::join_all;
 use futures::{FutureExt, StreamExt};
 use prometheus::Registry;
 use rustls::{ClientConfig, RootCertStore};
@@ -25,7 +29,7 @@ use tenure_log::{Chain, Log, ManualClock, MemoryLog, MemoryOptions, Ownership};
 use tenure_ownership::{ENGINE_VERSION, Standing};
 use tenure_scripts::Compiler;
 use tenure_tenant::messages::{Refused, ReplicaReport};
-use tenure_tenant::process::{Reading, Snapshot, Snapshots, SnapshotsError};
+use tenure_tenant::process::{Reading, Snapshot, SnapshotsError};
 use tenure_tenant::testing::plugins::{self, Known};
 use tenure_tenant::testing::{FaultyLog, Peer, cluster, compiler, request, two_shards};
 use tenure_types::{Clock, Epoch, GroupId, NodeId, StreamId, TenantId, WallTime};
@@ -34,8 +38,8 @@ use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 
 use super::{DataNode, DataNodeOptions, LogFactory};
-use crate::Measurer;
 use crate::layout::{ClusterLayout, ClusterName, Layout, ReplicaLayout, ServerCertificate, SlotRange};
+use crate::{InProcess, Launcher, Measurer, Parts};
 
 const NODE: NodeId = NodeId::new(1);
 const OTHER: NodeId = NodeId::new(2);
@@ -92,15 +96,36 @@ impl World {
         compiler: Arc<dyn Compiler>,
         clusters: Vec<ClusterLayout>,
     ) -> DataNode {
+        self.launch(options, log, Arc::new(self.threads(compiler)), clusters)
+            .await
+    }
+
+    fn threads(&self, compiler: Arc<dyn Compiler>) -> InProcess {
+        InProcess(Parts {
+            clock: Arc::clone(&self.clock) as _,
+            read_snapshot: Some(Arc::new(read_snapshot)),
+            compiler: Some(compiler),
+            plugin_host: plugins::host(Known::get()),
+        })
+    }
+
+    async fn launch(
+        &self,
+        options: DataNodeOptions,
+        log: impl Log + Clone + 'static,
+        launcher: Arc<dyn Launcher>,
+        clusters: Vec<ClusterLayout>,
+    ) -> DataNode {
         let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
-        let clock = Arc::clone(&self.clock);
+        let serve_snapshot = |stream: StreamId, mut socket: UnixStream| {
+            async move { drop(socket.write_all(&stream.to_bits().to_le_bytes())) }.boxed()
+        };
         let node = DataNode::start(
             options,
-            clock,
+            Arc::clone(&self.clock) as _,
             factory,
-            Some(Arc::new(Origins)),
-            compiler,
-            plugins::host(Known::get()),
+            Some(Arc::new(serve_snapshot)),
+            launcher,
         )
         .unwrap();
         let known = Known::get();
@@ -124,39 +149,37 @@ impl World {
 /// Stream with initial data.
 const RESTORED: u32 = 77;
 
-/// Snapshot store with one key for the stream [`RESTORED`].
-struct Origins;
-
-impl Snapshots for Origins {
-    fn newest(
-        &self,
-        stream: StreamId,
-        _subset: tenure_engine::rdb::Subset,
-        options: ImageOptions,
-        _reading: watch::Sender<Option<Reading>>,
-    ) -> BoxFuture<'static, Result<Option<Snapshot>, SnapshotsError>> {
-        if stream != StreamId::new(GroupId::new(1), RESTORED) {
-            return ready_now(Ok(None)).boxed();
-        }
-        let mut image = Image::new(options);
-        let mut effects = Vec::new();
-        let set = Effect::set(b"origin", b"v");
-        set.encode(&mut effects);
-        let written_at = WallTime::from_unix_millis(1);
-        image.replay(written_at, &effects).unwrap();
-        let own = named("restored", RESTORED);
-        let snapshot = Snapshot {
-            tenant: own.tenant,
-            cluster: own.name,
-            shard: own.shards[0].name.clone(),
-            engine_version: ENGINE_VERSION,
-            image,
-            lsn: None,
-            chain: Chain::start_of(stream),
-            written_at,
-        };
-        ready_now(Ok(Some(snapshot))).boxed()
+/// Reads a snapshot, which is only the id of its stream. There is one with one key for the stream [`RESTORED`].
+fn read_snapshot(
+    mut socket: UnixStream,
+    _: &tenure_engine::rdb::Subset,
+    options: ImageOptions,
+    _: &dyn Fn(Reading),
+) -> Result<Option<Snapshot>, SnapshotsError> {
+    let mut id = [0; 8];
+    socket.read_exact(&mut id)?;
+    let stream = StreamId::from_bits(u64::from_le_bytes(id));
+    if stream != StreamId::new(GroupId::new(1), RESTORED) {
+        return Ok(None);
     }
+    let mut image = Image::new(options);
+    let mut effects = Vec::new();
+    let set = Effect::set(b"origin", b"v");
+    set.encode(&mut effects);
+    let written_at = WallTime::from_unix_millis(1);
+    image.replay(written_at, &effects).unwrap();
+    let own = named("restored", RESTORED);
+    let snapshot = Snapshot {
+        tenant: own.tenant,
+        cluster: own.name,
+        shard: own.shards[0].name.clone(),
+        engine_version: ENGINE_VERSION,
+        image,
+        lsn: None,
+        chain: Chain::start_of(stream),
+        written_at,
+    };
+    Ok(Some(snapshot))
 }
 
 /// Returns a cluster with one shard on this node only.
@@ -221,6 +244,24 @@ async fn reported(node: &DataNode, is_so: impl Fn(&[ReplicaReport]) -> bool) -> 
         Ok(report) => report,
         Err(_) => panic!("the expected report never arrives: {:?}", node.report()),
     }
+}
+
+/// Waits for a condition that no report announces.
+async fn until(is_so: impl AsyncFn() -> bool) {
+    let waiting = async {
+        let mut ticks = tokio::time::interval(Duration::from_millis(5));
+        while !is_so().await {
+            ticks.tick().await;
+        }
+    };
+    tokio::time::timeout(SOON, waiting).await.unwrap();
+}
+
+/// Returns a cluster of its own tenant, whose id is the number of its stream.
+fn of_tenant(name: &str, number: u32) -> ClusterLayout {
+    let mut cluster = named(name, number);
+    (cluster.tenant, cluster.tenant_name) = (TenantId::new(number.into()), name.to_owned());
+    cluster
 }
 
 #[tokio::test]
@@ -321,11 +362,8 @@ async fn a_node_can_start_empty_and_distributes_new_replicas_among_its_workers()
     for cluster in &clusters {
         connect(address(cluster)).await.ask("SET k v", "+OK\r\n").await;
     }
-    let workers = node.tenants.measure().await.into_iter();
-    assert_eq!(
-        Vec::from_iter(workers.map(|worker| worker.replicas.unwrap().len())),
-        [2, 2]
-    );
+    let workers = node.tenants.measure().await.remove(0).workers.into_iter();
+    assert_eq!(Vec::from_iter(workers.map(|replicas| replicas.unwrap().len())), [2, 2]);
     let incarnations: BTreeSet<_> = node.report().iter().map(|replica| replica.incarnation).collect();
     assert_eq!(incarnations.len(), 4, "each replica has its own seed");
     assert_eq!(apply(&node, clusters[1..].to_vec()).await, []);

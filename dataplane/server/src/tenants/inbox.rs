@@ -1,21 +1,46 @@
 //! Notices of tenants, and the services of the node that they are for.
-//! Guarantees that a notice takes only short locks, because it arrives on a thread of its tenant. Sends no order.
+//! Guarantees that a tenant reads only the streams of its own clusters, and changes and reports only the replicas that it was given. Any
+//! other request is dropped: it may also have crossed the end of a replica. A notice takes only short locks. Sends no order.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
 
-use tenure_tenant::messages::{Amounts, Notice, PluginId, Reply};
+use tenure_log::Renew;
+use tenure_ownership::Standing;
+use tenure_tenant::messages::{Amounts, Notice, Passed, PluginId, Refused, ReplicaReport, Reply};
 use tenure_tenant::observe::{Watcher, Watchers};
-use tenure_types::{StreamId, TenantId, TenantLoad};
+use tenure_types::{BootTime, Incarnation, StreamId, TenantId, TenantLoad};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Notify, Semaphore, watch};
 
-use super::renewals::Renewals;
+use super::compilers::Compilers;
+use super::strangers::Strangers;
+use super::supervisor::{End, Failure};
+use super::{Undelivered, log_calls};
+use crate::layout::{ClusterLayout, ClusterName};
 use crate::plugins::Attached;
+use crate::process::{Child, Process};
 use crate::reports::Reports;
 use crate::room::Room;
 use crate::user_changes::UserChanges;
+
+/// Number of ticks without an answer after which the leases of a tenant are no longer renewed.
+const RENEWED_TICKS_MAX: u32 = 2;
+
+/// Number of ticks without an answer after which all of its replicas count as stuck: two lease lengths.
+const SILENT_TICKS_MAX: u32 = 12;
+
+/// Timeout for the removal of a replica. Longer than it takes to send clients away and to release an epoch without the log.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Maximum number of readers of the log that a tenant has. A replica has one, and up to seven while log nodes are slow.
+const TAILS_MAX: usize = 1024;
+
+/// Maximum numbers of snapshots that are sent to a tenant, and of its changes of users in flight, for each of its workers.
+const SNAPSHOTS_MAX: usize = 5;
+const USER_CHANGES_MAX: usize = 2;
 
 /// Services of a node for all of its tenants.
 #[derive(Debug)]
@@ -26,29 +51,59 @@ pub(crate) struct Services {
     pub(crate) room: Room,
     pub(crate) watchers: Arc<Watchers>,
     pub(crate) user_changes: UserChanges,
-    pub(super) renewals: Renewals,
+    pub(crate) compilers: Compilers,
+    pub(crate) strangers: Strangers,
     /// Usage that was not collected yet.
     usage: Mutex<BTreeMap<StreamId, Amounts>>,
 }
 
-/// Receiver of the notices of one tenant. Dropped when its threads have ended.
-#[derive(Debug)]
+/// Receiver of the notices of one process.
 pub(super) struct Inbox {
     pub(super) tenant: TenantId,
+    pub(super) tenant_name: String,
+    pub(super) process: Arc<Process>,
+    pub(super) services: Arc<Services>,
     pub(super) watcher: Arc<Watcher>,
-    services: Arc<Services>,
+    pub(super) child: OnceLock<Arc<dyn Child>>,
+    /// Notified when the process turns out not to be only for strangers.
+    pub(super) needed: Notify,
+    /// Set once, when the process has to end.
+    pub(super) end: watch::Sender<Option<End>>,
+    pub(super) permits: Permits,
     known: Mutex<Known>,
-    /// Permit to read a module. One tenant can't occupy more than one thread.
-    reading: Arc<Semaphore>,
-    _alive: mpsc::Sender<Infallible>,
+}
+
+/// Limits of the work that the node does for a tenant at the same time.
+pub(super) struct Permits {
+    pub(super) compilers: Semaphore,
+    tails: Arc<Semaphore>,
+    snapshots: Arc<Semaphore>,
+    user_changes: Arc<Semaphore>,
+    modules: Arc<Semaphore>,
 }
 
 #[derive(Debug, Default)]
 struct Known {
-    load: Option<TenantLoad>,
-    stuck: BTreeSet<StreamId>,
-    /// Plugins that the tenant was given.
+    /// Replicas that the process has. It may change their streams.
+    replicas: BTreeMap<StreamId, Granted>,
+    /// Streams of all layouts that it was given. It may read them: a stream never goes to another tenant.
+    readable: BTreeSet<StreamId>,
     plugins: BTreeMap<PluginId, Weak<Attached>>,
+    renewals: Vec<(Renew, Option<BootTime>)>,
+    load: Option<TenantLoad>,
+    /// Streams that the tenant has called stuck, and those that the reports have as stuck.
+    stuck: BTreeSet<StreamId>,
+    reported_stuck: BTreeSet<StreamId>,
+    /// Ticks since the last answer to one, and since all of the tenant last answered. A frozen node counts none.
+    silent_ticks: u32,
+    stuck_ticks: u32,
+}
+
+#[derive(Debug)]
+struct Granted {
+    cluster: Arc<ClusterLayout>,
+    /// Ticks since the order to remove the replica.
+    removal_ticks: Option<u32>,
 }
 
 impl Services {
@@ -60,7 +115,8 @@ impl Services {
             room: Room::new(memory_bytes),
             watchers: Arc::default(),
             user_changes: UserChanges::default(),
-            renewals: Renewals::default(),
+            compilers: Compilers::default(),
+            strangers: Strangers::default(),
             usage: Mutex::default(),
         }
     }
@@ -71,59 +127,249 @@ impl Services {
 }
 
 impl Inbox {
-    pub(super) fn new(tenant: TenantId, services: Arc<Services>, alive: mpsc::Sender<Infallible>) -> Arc<Self> {
+    pub(super) fn new(of: &ClusterLayout, process: Arc<Process>, services: Arc<Services>) -> Arc<Self> {
+        let workers = process.settings.workers.get();
         Arc::new(Self {
-            tenant,
+            tenant: of.tenant,
+            tenant_name: of.tenant_name.clone(),
             watcher: Watcher::new(&services.watchers),
-            services,
+            child: OnceLock::new(),
+            needed: Notify::new(),
+            end: watch::Sender::default(),
+            permits: Permits {
+                // One for each worker, and one that is ending.
+                compilers: Semaphore::new(workers + 1),
+                tails: Arc::new(Semaphore::new(TAILS_MAX)),
+                snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX * workers)),
+                user_changes: Arc::new(Semaphore::new(USER_CHANGES_MAX * workers)),
+                modules: Arc::new(Semaphore::new(1)),
+            },
             known: Mutex::default(),
-            reading: Arc::new(Semaphore::new(1)),
-            _alive: alive,
+            process,
+            services,
         })
     }
 
-    pub(super) fn receive(&self, notice: Notice) {
-        let services = &*self.services;
+    pub(super) fn receive(self: &Arc<Self>, notice: Notice) {
+        let (services, mut known) = (&*self.services, lock(&self.known));
         match notice {
-            Notice::Reports { reports, gone } => services.reports.replace(reports, gone),
-            Notice::Dormant(report) => services.reports.put_dormant_if_hosted(report),
+            Notice::Reports { reports, mut gone } => {
+                gone.retain(|stream| known.has(*stream));
+                let reports = reports.into_iter().filter_map(|report| known.checked(report));
+                services.reports.replace(reports.collect(), gone);
+            }
+            Notice::Dormant(report) => {
+                (known.checked(report).into_iter()).for_each(|report| services.reports.put_dormant_if_hosted(report));
+            }
             Notice::Stuck(streams) => {
-                let before = &mut lock(&self.known).stuck;
-                services.reports.replace_stuck(before, &streams);
-                *before = streams;
+                known.stuck = streams.into_iter().filter(|stream| known.has(*stream)).collect();
+                known.report_stuck(&services.reports);
             }
-            Notice::Renew(sent, renewals) => services.renewals.add(self.tenant, sent, renewals),
-            Notice::Watch(streams) => self.watcher.watch(streams),
+            Notice::LoggedIn => self.needed.notify_one(),
+            Notice::Renew(mut renewals) => {
+                renewals.truncate(known.replicas.len());
+                (known.renewals, known.silent_ticks) = (renewals, 0);
+                known.report_stuck(&services.reports);
+            }
+            Notice::Watch(mut streams) => {
+                streams.retain(|stream, _| known.readable.contains(stream));
+                self.watcher.watch(streams);
+            }
             Notice::PollWithin(stream, pause) => self.watcher.poll_within(stream, pause),
-            Notice::TakeRoom(stream, reply) => _ = reply.send(services.room.take(stream)),
-            Notice::FreeRoom(stream) => services.room.free(stream),
-            Notice::ChangeUsers(change, reply) => {
-                drop(services.runtime.spawn(services.user_changes.request(change, reply)))
+            Notice::Tail(stream, from, reply) if known.readable.contains(&stream) => {
+                let log = Arc::clone(&self.process.log);
+                let serve = move |socket| async move { log_calls::send_tail(log.tail(stream, from), socket).await };
+                self.serve_socket(&self.process.for_log, &self.permits.tails, reply, serve);
             }
-            Notice::Load(load) => lock(&self.known).load = Some(load),
+            Notice::ReadSnapshot(stream, reply) if known.readable.contains(&stream) => {
+                if let Some(serve) = self.process.snapshots.clone() {
+                    let serve = move |socket| serve(stream, socket);
+                    self.serve_socket(&self.process.for_children, &self.permits.snapshots, reply, serve);
+                }
+            }
+            Notice::StartCompiler(bytes, reply) => {
+                drop(services.runtime.spawn(Arc::clone(self).run_compiler(bytes, reply)))
+            }
+            Notice::ScriptCompiled(result) => services.compilers.count(result),
+            Notice::TakeRoom(stream, reply) if known.has(stream) => {
+                self.needed.notify_one();
+                reply.send(services.room.take(stream));
+            }
+            Notice::FreeRoom(stream) if known.may_sleep(stream) => services.room.free(stream),
+            Notice::ChangeUsers(change, reply) if known.has(StreamId::from_bits(change.0.stream)) => {
+                let permit = Arc::clone(&self.permits.user_changes).acquire_owned();
+                let change = services.user_changes.request(change.0);
+                services.runtime.spawn(reply.send_when(async {
+                    let _permit = permit.await;
+                    change.await
+                }));
+            }
+            Notice::Load(load) => {
+                let tenant = self.tenant.get();
+                known.load = Some(TenantLoad { tenant, ..load });
+            }
             Notice::Usage(usage) => {
-                let mut all = lock(&services.usage);
-                usage
-                    .into_iter()
-                    .for_each(|(stream, amounts)| *all.entry(stream).or_default() += amounts);
+                let (own, mut all) = (usage.into_iter(), lock(&services.usage));
+                for (stream, amounts) in own.filter(|(stream, _)| known.readable.contains(stream)) {
+                    *all.entry(stream).or_default() += amounts;
+                }
             }
-            Notice::ReadModule(id, reply) => self.read_module(id, reply),
-            Notice::Compiled(id, compiled) => _ = self.plugin(id).map(|plugin| plugin.set_compiled(compiled)),
-            Notice::Plugin(id, state) => _ = self.plugin(id).map(|plugin| plugin.set_state(state)),
-            Notice::PluginLog(id, line) => _ = self.plugin(id).map(|plugin| plugin.log.write(line.bounded())),
+            Notice::ReadModule(id, reply) => self.read_module(known.plugin(id), reply),
+            Notice::Compiled(id, compiled) => _ = known.plugin(id).map(|plugin| plugin.set_compiled(compiled)),
+            Notice::Plugin(id, state) => _ = known.plugin(id).map(|plugin| plugin.set_state(state)),
+            Notice::PluginLog(id, line) => _ = known.plugin(id).map(|plugin| plugin.log.write(line.bounded())),
+            Notice::Tail(..)
+            | Notice::ReadSnapshot(..)
+            | Notice::TakeRoom(..)
+            | Notice::FreeRoom(_)
+            | Notice::ChangeUsers(..) => {}
         }
     }
 
-    fn read_module(&self, id: PluginId, reply: Reply<Option<Vec<u8>>>) {
-        let (Some(plugin), Ok(permit)) = (self.plugin(id), Arc::clone(&self.reading).try_acquire_owned()) else {
-            return drop(reply.send(None));
+    /// Answers with one end of a new socket once there is a permit, and serves the other one.
+    fn serve_socket<F: Future<Output = ()> + Send>(
+        &self,
+        runtime: &Handle,
+        permits: &Arc<Semaphore>,
+        mut reply: Reply<Passed<UnixStream>>,
+        serve: impl FnOnce(UnixStream) -> F + Send + 'static,
+    ) {
+        let permit = Arc::clone(permits).acquire_owned();
+        runtime.spawn(async move {
+            let _permit = tokio::select! {
+                permit = permit => permit,
+                () = reply.closed() => return,
+            };
+            if let Ok((own, theirs)) = UnixStream::pair() {
+                reply.send(theirs.into());
+                serve(own).await;
+            }
+        });
+    }
+
+    fn read_module(&self, plugin: Option<Arc<Attached>>, reply: Reply<Option<Vec<u8>>>) {
+        let (Some(plugin), Ok(permit)) = (plugin, Arc::clone(&self.permits.modules).try_acquire_owned()) else {
+            return reply.send(None);
         };
         self.services.runtime.spawn_blocking(move || {
             let module = plugin.read_module();
             // First, because the tenant may ask for the next one at once.
             drop(permit);
-            drop(reply.send(module));
+            reply.send(module);
         });
+    }
+
+    /// Gives the process the rights that a configuration and a new replica need. Fails if it is ending.
+    pub(super) fn grant(
+        &self,
+        layout: &Arc<ClusterLayout>,
+        plugins: &[Arc<Attached>],
+        replica: Option<StreamId>,
+    ) -> Result<(), Undelivered> {
+        let mut known = lock(&self.known);
+        if self.end().is_some() {
+            return Err(Undelivered::Busy);
+        }
+        known.readable.extend(layout.all_shards().map(|shard| shard.stream));
+        known.plugins.retain(|_, plugin| plugin.strong_count() > 0);
+        (known.plugins).extend(plugins.iter().map(|plugin| (plugin.id, Arc::downgrade(plugin))));
+        for shard in layout.all_shards() {
+            let cluster = Arc::clone(layout);
+            if replica == Some(shard.stream) {
+                let removal_ticks = None;
+                known.replicas.insert(shard.stream, Granted { cluster, removal_ticks });
+            } else if let Some(granted) = known.replicas.get_mut(&shard.stream) {
+                granted.cluster = cluster;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes back the rights of a replica that has ended, and its report.
+    pub(super) fn revoke(&self, stream: StreamId) {
+        let mut known = lock(&self.known);
+        known.replicas.remove(&stream);
+        known.stuck.remove(&stream);
+        self.services.reports.replace(Vec::new(), vec![stream]);
+        known.report_stuck(&self.services.reports);
+    }
+
+    /// Replaces the reports of all replicas after the process has ended, so that none is missing until they start again.
+    pub(super) fn report_end(&self, end: &End) {
+        let (services, known) = (&*self.services, lock(&self.known));
+        self.watcher.watch(BTreeMap::new());
+        for (stream, Granted { cluster, .. }) in &known.replicas {
+            if known.may_sleep(*stream) {
+                services.room.free(*stream);
+            }
+            let Some(incarnation) = Incarnation::new(self.process.seeds.next()) else {
+                continue;
+            };
+            let mut report = ReplicaReport::dormant(*stream, incarnation, cluster.users.digest());
+            if let End::Failed(failure) = end {
+                let why = Undelivered::Restarting(failure.clone());
+                report.trouble = Some(Refused::new(ClusterName::of(cluster), Some(*stream), &why));
+                (report.standing, report.has_settled) = (Standing::Loading, true);
+            }
+            services.reports.put_dormant_if_hosted(report);
+        }
+    }
+
+    pub(super) fn note_removal(&self, stream: StreamId) {
+        if let Some(granted) = lock(&self.known).replicas.get_mut(&stream) {
+            granted.removal_ticks.get_or_insert(0);
+        }
+    }
+
+    /// Counts an interval between ticks. Returns the reason if the process has to end.
+    pub(super) fn count_tick(&self) -> Option<Failure> {
+        let (mut known, interval) = (lock(&self.known), self.process.tick_interval());
+        known.silent_ticks += 1;
+        known.report_stuck(&self.services.reports);
+        known.stuck_ticks = if known.reported_stuck.is_empty() {
+            0
+        } else {
+            known.stuck_ticks + 1
+        };
+        let removals = known
+            .replicas
+            .values_mut()
+            .filter_map(|granted| granted.removal_ticks.as_mut());
+        let removal_ticks = removals.map(|ticks| std::mem::replace(ticks, *ticks + 1)).max();
+        if interval * removal_ticks.unwrap_or(0) > REMOVAL_TIMEOUT.min(self.process.end_after) {
+            return Some(Failure::Unremoved);
+        }
+        (interval * known.stuck_ticks > self.process.end_after).then_some(Failure::Stuck)
+    }
+
+    /// Returns the renewals that are to be sent now. There are none for a process that is frozen or ending.
+    pub(super) fn renewals(&self, now: BootTime) -> Vec<Renew> {
+        let known = lock(&self.known);
+        let is_due = known.silent_ticks <= RENEWED_TICKS_MAX && self.end().is_none();
+        let own = known
+            .renewals
+            .iter()
+            .filter(|(renew, _)| is_due && known.has(renew.stream));
+        let renewal = |(renew, end): &(Renew, Option<BootTime>)| Renew {
+            under_lease: end.is_some_and(|end| now < end),
+            ..*renew
+        };
+        own.map(renewal).collect()
+    }
+
+    pub(super) fn may_read(&self, stream: StreamId) -> bool {
+        lock(&self.known).readable.contains(&stream)
+    }
+
+    pub(super) fn may_change(&self, stream: StreamId) -> bool {
+        lock(&self.known).has(stream)
+    }
+
+    /// Returns the cluster and the name of the shard of one of its replicas.
+    pub(super) fn names_of(&self, stream: StreamId) -> Option<(Arc<ClusterLayout>, String)> {
+        let cluster = Arc::clone(&lock(&self.known).replicas.get(&stream)?.cluster);
+        let shard = cluster.shard(stream)?.name.clone();
+        Some((cluster, shard))
     }
 
     /// Returns the newest load of the tenant.
@@ -131,71 +377,71 @@ impl Inbox {
         lock(&self.known).load
     }
 
-    /// Notes that the tenant gets these plugins.
-    pub(super) fn expect_news_of(&self, plugins: &[Arc<Attached>]) {
-        let known = &mut lock(&self.known).plugins;
-        if plugins.iter().any(|plugin| !known.contains_key(&plugin.id)) {
-            known.retain(|_, plugin| plugin.strong_count() > 0);
-            known.extend(plugins.iter().map(|plugin| (plugin.id, Arc::downgrade(plugin))));
-        }
+    pub(super) fn is_stuck(&self) -> bool {
+        !lock(&self.known).reported_stuck.is_empty()
+    }
+
+    /// Whether the process has answered no tick for long.
+    pub(super) fn is_silent(&self) -> bool {
+        lock(&self.known).silent_ticks > SILENT_TICKS_MAX
+    }
+
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.child.get().map_or(0, |child| child.memory_bytes())
+    }
+
+    /// Returns the memory that is reserved for its replicas that are awake.
+    pub(super) fn reserved_bytes(&self) -> u64 {
+        self.services.room.held_bytes(lock(&self.known).replicas.keys())
+    }
+
+    pub(super) fn end(&self) -> Option<End> {
+        self.end.borrow().clone()
+    }
+
+    /// Has the process ended. Only the first reason counts.
+    pub(super) fn set_end(&self, end: End) {
+        (self.end).send_if_modified(|known| known.is_none() && known.replace(end).is_none());
+    }
+}
+
+impl Known {
+    fn has(&self, stream: StreamId) -> bool {
+        self.replicas.contains_key(&stream)
+    }
+
+    fn may_sleep(&self, stream: StreamId) -> bool {
+        (self.replicas.get(&stream)).is_some_and(|granted| granted.cluster.sleeps_after(stream).is_some())
+    }
+
+    /// Returns a report if it is about a replica of the process, and makes sure that it names nothing else.
+    fn checked(&self, report: ReplicaReport) -> Option<ReplicaReport> {
+        let cluster = ClusterName::of(&self.replicas.get(&report.stream)?.cluster);
+        Some(report.confined_to(cluster))
     }
 
     /// Returns a plugin of the tenant, unless it was detached.
     fn plugin(&self, id: PluginId) -> Option<Arc<Attached>> {
-        lock(&self.known).plugins.get(&id)?.upgrade()
+        self.plugins.get(&id)?.upgrade()
+    }
+
+    fn report_stuck(&mut self, reports: &Reports) {
+        let stuck = match self.silent_ticks > SILENT_TICKS_MAX {
+            true => self.replicas.keys().copied().collect(),
+            false => self.stuck.clone(),
+        };
+        reports.replace_stuck(&self.reported_stuck, &stuck);
+        self.reported_stuck = stuck;
     }
 }
 
-impl Drop for Inbox {
-    fn drop(&mut self) {
-        self.receive(Notice::Stuck(BTreeSet::new()));
+impl std::fmt::Debug for Inbox {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Inbox").field(&self.tenant).finish()
     }
 }
 
 /// Locks a state that a panic can't leave half changed.
 pub(super) fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-#[cfg(test)]
-mod tests {
-    use tenure_tenant::testing::cluster;
-    use tenure_tenant::testing::plugins::FakePlugin;
-    use tokio::sync::oneshot;
-
-    use super::*;
-    use crate::plugins::PluginService;
-
-    #[tokio::test]
-    async fn a_tenant_reads_only_the_modules_of_its_plugins_and_one_at_a_time() {
-        let (service, disk, mut cluster) = (
-            Arc::<PluginService>::default(),
-            Arc::new(tokio::sync::Mutex::new(())),
-            cluster(),
-        );
-        let slow = Arc::clone(&disk);
-        service
-            .reader
-            .get_or_init(|| Arc::new(move |_| Some(slow.blocking_lock()).map(|_| vec![7])));
-        cluster.plugins = ["own", "other"]
-            .map(|name| FakePlugin::new(name, "1.0.0").layout())
-            .into();
-        let plugins = Attached::all(&cluster, &[], &service);
-        let inbox = Inbox::new(
-            cluster.tenant,
-            Arc::new(Services::new(Handle::current(), 0)),
-            mpsc::channel(1).0,
-        );
-        inbox.expect_news_of(&plugins[..1]);
-        let read = |index: usize| {
-            let (reply, answer) = oneshot::channel();
-            inbox.receive(Notice::ReadModule(plugins[index].id, reply));
-            answer
-        };
-        assert_eq!(read(1).await, Ok(None));
-        let (busy, first) = (disk.lock().await, read(0));
-        assert_eq!(read(0).try_recv(), Ok(None));
-        drop(busy);
-        assert_eq!((first.await, read(0).await), (Ok(Some(vec![7])), Ok(Some(vec![7]))));
-    }
 }

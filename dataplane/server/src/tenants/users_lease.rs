@@ -1,10 +1,10 @@
-//! Changes of the node's lease on its users, which all tenants get at once.
+//! Changes of the node's lease on its users, which all tenants get in time.
 //! Guarantees that a lease counts from the time at which it was asked for, on the clock of this node. Leaves to `control` when it is renewed.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
-use tenure_tenant::messages::{LeaseTerm, Order};
+use tenure_tenant::messages::LeaseTerm;
 use tenure_types::BootTime;
 use tenure_wire::USERS_LEASE;
 use tokio::time::{sleep, timeout};
@@ -44,7 +44,9 @@ impl Tenants {
     fn change_term(&self, change: impl FnOnce(&mut LeaseTerm)) {
         let (mut all, mut term) = (self.lock(), self.users_lease.term());
         change(&mut term);
-        all.links().iter().for_each(|link| link.tell(Order::UsersLease(term)));
         self.users_lease.set(term);
+        // A tenant whose renewals aren't answered gets a tick after two intervals.
+        let due = (self.process.clock.boot()).saturating_add(2 * self.process.tick_interval());
+        (all.links().iter()).for_each(|link| link.set_users_lease(&self.users_lease, due));
     }
 }

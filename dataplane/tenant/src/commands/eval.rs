@@ -1,17 +1,14 @@
 //! EVAL, EVALSHA and their read-only forms: run a script.
 //! Leaves to `session` the commands that the script calls, and its pauses.
 
-use std::ops::Deref;
 use std::rc::Rc;
 
 use tenure_engine::Args;
 use tenure_engine::command::{Flags, specs};
 use tenure_ownership::Standing;
 use tenure_scripts::{Interpreter, Script};
-use tenure_types::TenantCode;
 
 use super::argument::integer;
-use crate::crash::Inside;
 use crate::layout::limit;
 use crate::scripts::Kind;
 use crate::session::{Next, RunningScript, SessionCall, SessionCommand, SessionError, Wait};
@@ -68,31 +65,14 @@ fn eval(call: &mut SessionCall<'_, '_>, find: Find, may_write: bool) -> Result<N
     begin(call, interpreter, &script, (keys, args), may_write)
 }
 
-/// Interpreter of a shard. A crash is blamed on the tenant's scripts while this exists.
-pub(super) struct Entered {
-    interpreter: Rc<Interpreter>,
-    _inside: Inside,
-}
-
-impl Deref for Entered {
-    type Target = Interpreter;
-
-    fn deref(&self) -> &Interpreter {
-        &self.interpreter
-    }
-}
-
 /// Returns the interpreter of the shard, without which no command compiles or runs Lua. Fails if scripts are turned off.
-pub(super) fn interpreter(call: &SessionCall<'_, '_>) -> Result<Entered, SessionError> {
+pub(super) fn interpreter(call: &SessionCall<'_, '_>) -> Result<Rc<Interpreter>, SessionError> {
     let cluster = call.replica.cluster();
     if !cluster.tenant_spec.scripts {
         return Err(SessionError::ScriptsOff);
     }
     let bytes_max = limit(cluster.spec.transaction_bytes_max());
-    Ok(Entered {
-        _inside: Inside::enter(cluster.tenant, TenantCode::Scripts),
-        interpreter: call.replica.scripts.interpreter(bytes_max)?,
-    })
+    Ok(call.replica.scripts.interpreter(bytes_max)?)
 }
 
 /// Splits what follows the number of keys.
@@ -109,7 +89,7 @@ pub(super) fn keys_and_args(args: Args<'_>) -> Result<(Args<'_>, Args<'_>), Sess
 /// Begins a script or function with these keys and arguments.
 pub(super) fn begin(
     call: &mut SessionCall<'_, '_>,
-    entered: Entered,
+    interpreter: Rc<Interpreter>,
     script: &Script,
     (keys, args): (Args<'_>, Args<'_>),
     may_write: bool,
@@ -131,7 +111,7 @@ pub(super) fn begin(
             call.turn.can_answer(Flags::NONE)?;
         }
     }
-    let running = RunningScript::begin(entered.interpreter, script, (keys, args), writes, call.session.database)?;
+    let running = RunningScript::begin(interpreter, script, (keys, args), writes, call.session.database)?;
     call.session.script = Some(Box::new(running));
     Ok(Next::RunScript)
 }

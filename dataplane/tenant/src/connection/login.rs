@@ -29,6 +29,7 @@ pub(super) fn has_room(replica: &Replica, output: &mut Output) -> bool {
 /// `reply` on, and the caller closes the client. Not checked before the login, because strangers must not learn the quota.
 pub(super) fn admit(replica: &Replica, client: &Client, output: &mut Output, reply: usize) -> bool {
     let quotas = &replica.services.budget.quotas;
+    replica.services.node.note_login();
     // Links of other replicas have no user.
     let counted = client.has_user().then(|| quotas.connect(replica.has_recent_change()));
     match counted.transpose() {

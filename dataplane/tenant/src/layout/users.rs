@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tenure_types::{Allowed, ClientCertificates, User, WallTime, access_digest};
 
 /// Users of a cluster, and its setting for client certificates.
@@ -63,5 +64,17 @@ impl Users {
     /// Returns their [`access_digest`].
     pub const fn digest(&self) -> u64 {
         self.digest
+    }
+}
+
+impl Serialize for Users {
+    fn serialize<W: Serializer>(&self, serializer: W) -> Result<W::Ok, W::Error> {
+        (Vec::from_iter(self.iter()), &self.certificates).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Users {
+    fn deserialize<R: Deserializer<'de>>(deserializer: R) -> Result<Self, R::Error> {
+        Deserialize::deserialize(deserializer).map(|(users, certificates)| Self::new(users, certificates))
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::{Rc, Weak};
 
+use socket2::SockRef;
 use tenure_types::NodeId;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -123,8 +124,7 @@ async fn listen(replica: Rc<Replica>, forwarder: Weak<Forwarder>, mut connection
             }
             Ok(()) = changes.changed() => {
                 if let Some(connection) = connection.as_ref().filter(|_| changes.borrow().is_some()) {
-                    // The buffer of the socket has space.
-                    let _ = connection.try_write(&[MOVING]);
+                    send(connection, MOVING);
                 }
                 continue;
             }
@@ -133,13 +133,18 @@ async fn listen(replica: Rc<Replica>, forwarder: Weak<Forwarder>, mut connection
         };
         let Some(forwarder) = forwarder.upgrade() else { return };
         if let Some(connection) = connection.as_ref().filter(|_| heartbeat == Some(ASKING)) {
-            let _ = connection.try_write(&[ALIVE]);
+            send(connection, ALIVE);
         }
         match heartbeat {
             Some(heartbeat) => forwarder.hear(heartbeat, &replica),
             None => forwarder.miss(&replica),
         }
     }
+}
+
+/// Sends a byte, for which the buffer of the socket has space. `try_write` would drop it until the runtime has polled a new socket.
+fn send(connection: &TcpStream, byte: u8) {
+    let _ = SockRef::from(connection).send(&[byte]);
 }
 
 async fn read(connection: Option<&mut TcpStream>) -> io::Result<u8> {

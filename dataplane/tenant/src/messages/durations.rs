@@ -1,42 +1,67 @@
-//! Distributions of durations, in buckets that grow with the duration.
+//! Distributions of durations, in buckets that grow with the duration: two in each power of two microseconds.
+//! Not by `base2histogram`, whose tables would cost each tenant's process 26 MiB.
 
 use std::time::Duration;
 
-use base2histogram::Histogram;
-
-/// Width of the buckets, as [`Histogram`] counts it: two in each power of two.
-const WIDTH: usize = 2;
+use serde::{Deserialize, Serialize};
 
 /// Largest power of two microseconds that is shown: almost 13 days.
 const LONGEST_POWER: u32 = 40;
 
 /// Distribution of durations.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Buckets", into = "Buckets")]
 pub struct Durations {
-    /// Durations in microseconds.
-    histogram: Histogram,
+    /// Number of durations in each bucket, up to the last one that has any.
+    counts: Vec<u64>,
     sum: Duration,
 }
 
-impl Default for Durations {
-    fn default() -> Self {
-        Self {
-            histogram: Histogram::with_log_scale(WIDTH, 1),
-            sum: Duration::ZERO,
+/// Encoding of [`Durations`]: the start and the count of each bucket that isn't empty, and the sum.
+#[derive(Serialize, Deserialize)]
+struct Buckets(Vec<(u64, u64)>, Duration);
+
+impl From<Durations> for Buckets {
+    fn from(durations: Durations) -> Self {
+        let buckets = durations.buckets().map(|(bucket, count)| (start_of(bucket), count));
+        Self(buckets.collect(), durations.sum)
+    }
+}
+
+impl From<Buckets> for Durations {
+    fn from(Buckets(counts, sum): Buckets) -> Self {
+        let (mut durations, mut left) = (Self { sum, ..Self::default() }, u64::MAX);
+        for (start, count) in counts {
+            // The total must not overflow, whatever was sent.
+            durations.count_in(bucket_of(start), count.min(left));
+            left = left.saturating_sub(count);
         }
+        durations
     }
 }
 
 impl Durations {
     /// Adds the same duration `count` times.
     pub fn add(&mut self, duration: Duration, count: u32) {
-        self.histogram.record_n(micros(duration), u64::from(count));
+        self.count_in(bucket_of(micros(duration)), u64::from(count));
         self.sum = self.sum.saturating_add(duration.saturating_mul(count));
+    }
+
+    fn count_in(&mut self, bucket: usize, count: u64) {
+        if count > 0 {
+            self.counts.resize(self.counts.len().max(bucket + 1), 0);
+            self.counts[bucket] += count;
+        }
+    }
+
+    /// Returns the buckets that aren't empty, with their counts.
+    fn buckets(&self) -> impl Iterator<Item = (usize, u64)> {
+        self.counts.iter().copied().enumerate().filter(|(_, count)| *count > 0)
     }
 
     /// Returns the number of durations.
     pub fn count(&self) -> u64 {
-        self.histogram.total()
+        self.counts.iter().sum()
     }
 
     /// Returns the sum of all durations.
@@ -47,10 +72,8 @@ impl Durations {
     /// Returns the durations that were added since an earlier copy.
     pub fn since(&self, earlier: &Self) -> Self {
         let mut added = Self::default();
-        for (now, then) in self.histogram.bucket_data().zip(earlier.histogram.bucket_data()) {
-            added
-                .histogram
-                .record_n(now.left(), now.count().saturating_sub(then.count()));
+        for (bucket, count) in self.buckets() {
+            added.count_in(bucket, count.saturating_sub(*earlier.counts.get(bucket).unwrap_or(&0)));
         }
         added.sum = self.sum.saturating_sub(earlier.sum);
         added
@@ -58,7 +81,15 @@ impl Durations {
 
     /// Estimates a quantile, such as 0.99, to within a half. Zero without any duration.
     pub fn quantile(&self, quantile: f64) -> Duration {
-        Duration::from_micros(self.histogram.percentile(quantile))
+        let mut rank = quantile * self.count() as f64;
+        for (bucket, count) in self.buckets() {
+            if rank <= count as f64 {
+                let (start, end) = (start_of(bucket) as f64, start_of(bucket + 1) as f64);
+                return Duration::from_micros((start + (end - start) * rank / count as f64) as u64);
+            }
+            rank -= count as f64;
+        }
+        Duration::ZERO
     }
 
     /// Returns the number of durations below each power of two microseconds, from the first power that has any to the
@@ -72,8 +103,20 @@ impl Durations {
 
     /// Returns the number of durations below a power of two microseconds. Exact, because each starts a bucket.
     pub fn below(&self, power: u32) -> u64 {
-        self.histogram.count_below(1 << power)
+        self.counts.iter().take(bucket_of(1 << power)).sum()
     }
+}
+
+/// Returns the bucket of a number of microseconds, by its two highest bits. It is below 128.
+fn bucket_of(micros: u64) -> usize {
+    let shift = (micros | 2).ilog2() - 1;
+    2 * shift as usize + (micros >> shift) as usize
+}
+
+/// Returns the lowest number of microseconds in a bucket, or the highest of all after the last bucket.
+fn start_of(bucket: usize) -> u64 {
+    let shift = (bucket / 2).saturating_sub(1);
+    ((bucket - 2 * shift) as u64).saturating_mul(1 << shift)
 }
 
 /// Whole microseconds of a duration. Cheaper than [`Duration::as_micros`], which divides 128 bits.
@@ -103,6 +146,15 @@ mod tests {
             assert!(estimate.abs_diff(micros) <= micros / 4, "{quantile}: {estimate}");
         }
         assert_eq!(durations.by_power(), [(128, 98), (4_096, 99), (1 << 32, 100)]);
+    }
+
+    #[test]
+    fn each_bucket_ends_where_the_next_one_starts() {
+        assert_eq!(Vec::from_iter((0..8).map(start_of)), [0, 1, 2, 3, 4, 6, 8, 12]);
+        for bucket in 0..128 {
+            let ends = [start_of(bucket), start_of(bucket + 1) - 1];
+            assert_eq!(ends.map(bucket_of), [bucket; 2]);
+        }
     }
 
     #[test]

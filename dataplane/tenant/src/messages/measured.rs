@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_engine::Stats;
@@ -10,30 +9,19 @@ use tenure_ownership::{MeasuredOwner, Standing};
 use tenure_types::BootTime;
 
 use super::{Durations, ReplicaReport};
-use crate::layout::ClusterLayout;
 
 /// Measurements of a worker.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct MeasuredWorker {
-    /// Name of its tenant.
-    pub tenant_name: String,
     /// Measurements of its replicas. `None` if it has not answered in time.
     pub replicas: Option<Vec<Measured>>,
     /// Whether it has been busy with one request for long.
     pub is_stuck: bool,
-    /// Bytes of all pages that hold any of its allocations.
-    pub memory_bytes: usize,
-    /// Number of times that it had to load its shards again, because the node lacked memory.
-    pub reloads: u64,
 }
 
 /// Measurements of a replica.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct Measured {
-    /// Layout of its cluster.
-    pub cluster: Arc<ClusterLayout>,
-    /// Name of its shard.
-    pub shard: String,
     /// Report for the control plane.
     pub report: ReplicaReport,
     /// Counters for INFO.
@@ -92,7 +80,7 @@ impl Measured {
 }
 
 /// Counters for INFO since the last reset.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
 pub struct Counters {
     /// Number of connections, including refused ones.
     pub connections_received: Cell<u64>,
@@ -111,6 +99,7 @@ pub struct Counters {
     /// Number of clients that were closed for `maxmemory-clients`.
     pub evicted_clients: Cell<u64>,
     /// Last measurement of the rates: its time, the totals until then, and the rates.
+    #[serde(skip)]
     rate: Cell<Option<(BootTime, Traffic, Traffic)>>,
 }
 
@@ -169,7 +158,7 @@ impl Counters {
 }
 
 /// Counters of a replica for its operator. A tenant's CONFIG RESETSTAT doesn't reset them.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
 pub struct Tallies {
     /// Number of replies that waited for a record.
     pub replies_held: Cell<u64>,
@@ -227,7 +216,7 @@ impl Tallies {
 }
 
 /// Sums of the statistics of one command.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct CommandTotals {
     /// Number of calls.
     pub calls: u64,
@@ -240,7 +229,7 @@ pub struct CommandTotals {
 }
 
 /// Sizes of the tables of tracked keys, and their counters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct MeasuredTracking {
     /// Number of clients that track keys.
     pub clients: usize,
@@ -257,7 +246,7 @@ pub struct MeasuredTracking {
 }
 
 /// Counters of invalidations.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
 pub struct Invalidations {
     /// Keys that were named in invalidations, once for each client.
     pub invalidated_keys: u64,

@@ -1,17 +1,21 @@
-//! Facts about the rest of the platform, as a node knows them.
+//! Facts about a node and the rest of the platform, as the node knows them.
 //! Reports of the control plane are valid only during the session in which they were received. Without them, each node is assumed to have
 //! the engine version that last wrote to a shard, and no node counts as silent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tenure_log::EngineVersion;
-use tenure_types::NodeId;
+use tenure_types::{BootTime, LeaseLength, NodeId};
 
 use crate::forwarded::{Header, PeerKey};
 
 /// Facts about the other nodes and the log.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Platform {
     /// Engine versions of the data nodes, without those that have been lost for long. A shard goes to nodes that aren't upgraded yet
     /// first. `None` without a session.
@@ -19,11 +23,42 @@ pub struct Platform {
     /// Data nodes from which the control plane gets no reports. Clients aren't redirected there.
     pub silent: BTreeSet<NodeId>,
     /// Key that this node shares with each data node. Whoever has one is believed when it names the client of a forwarded connection.
+    /// Tenants don't get these.
+    #[serde(skip)]
     pub peers: BTreeMap<NodeId, PeerKey>,
     /// Host of all URLs. `None`: clients use the IP address of a node.
     pub host: Option<String>,
     /// Number of disks that hold a write when it is acknowledged.
     pub durable_copies: usize,
+}
+
+/// Settings of a node that concern its tenants. The options of the node describe them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// Node id.
+    pub node: NodeId,
+    /// Availability zone. Empty if none is configured.
+    pub zone: Arc<str>,
+    /// Maximum number of worker threads for each tenant.
+    pub workers: NonZeroUsize,
+    /// Lease length of the epochs that replicas request.
+    pub lease: LeaseLength,
+    /// Maximum time that a reply waits for the log.
+    pub reply_deadline: Duration,
+    /// Engine version of the records that replicas write, and the newest that they read.
+    pub engine_version: EngineVersion,
+    /// Maximum number of connections of a process.
+    pub connections_max: usize,
+    /// Maximum memory for the connections, scripts and plugins of a process.
+    pub clients_memory_bytes_max: usize,
+}
+
+/// State of a node's clocks, with which a new process keeps the same time for data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Jumps {
+    pub(crate) offset_millis: i64,
+    pub(crate) correction_millis: i64,
+    pub(crate) jumped_at: Option<BootTime>,
 }
 
 impl Platform {
@@ -43,7 +78,7 @@ impl Platform {
     }
 
     /// Returns the sender of a header, if it has proven to be a data node.
-    pub(crate) fn sender_of(&self, header: &Header) -> Option<NodeId> {
+    pub fn sender_of(&self, header: &Header) -> Option<NodeId> {
         let key = self.peers.get(&header.node)?;
         header.is_signed_by(*key).then_some(header.node)
     }

@@ -1,13 +1,13 @@
 //! Report of a replica for the control plane: its state, and the reason if it can't serve.
 
 use tenure_ownership::Standing;
-use tenure_types::{Epoch, FailedCheck, Incarnation, Lsn, StreamId, TenantId, WallTime};
+use tenure_types::{Check, Epoch, FailedCheck, Incarnation, Lsn, StreamId, TenantId, WallTime};
 
 use crate::error_chain;
 use crate::layout::ClusterName;
 
 /// Report of a replica on this node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ReplicaReport {
     /// Stream of the shard.
     pub stream: StreamId,
@@ -69,6 +69,27 @@ impl ReplicaReport {
         }
     }
 
+    /// Returns the report with short texts, and without anything that isn't about its own replica in this cluster.
+    #[must_use]
+    pub fn confined_to(mut self, cluster: ClusterName) -> Self {
+        const TEXT_BYTES_MAX: usize = 1000;
+        let short = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
+        let stream = self.stream;
+        self.trouble = self.trouble.map(|trouble| Refused {
+            cluster,
+            stream: Some(stream),
+            plugin: None,
+            reason: short(&trouble.reason),
+        });
+        let own = [Check::Writes(stream), Check::Reads(stream), Check::Wake(stream)];
+        let failed = self.failed_check.filter(|failed| own.contains(&failed.check));
+        self.failed_check = failed.map(|FailedCheck { check, reason }| FailedCheck {
+            check,
+            reason: short(&reason),
+        });
+        self
+    }
+
     /// Returns the fields whose changes are reported at once.
     pub(crate) fn urgent(&self) -> impl PartialEq {
         (
@@ -84,7 +105,7 @@ impl ReplicaReport {
 }
 
 /// Progress of a replica that loads its data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
 pub struct Loading {
     /// Number of bytes read so far. At most `total_bytes`.
     pub loaded_bytes: u64,
@@ -93,7 +114,7 @@ pub struct Loading {
 }
 
 /// Part of a layout that couldn't be applied.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Refused {
     /// Cluster that it belongs to.
     pub cluster: ClusterName,

@@ -51,6 +51,9 @@ impl UsersLease {
 
     /// Replaces the term.
     pub fn set(&self, term: LeaseTerm) {
+        if term == self.term() {
+            return;
+        }
         self.end.store(term.end.as_nanos(), Ordering::Release);
         let set = |is_lost: &mut bool| std::mem::replace(is_lost, term.is_lost) != term.is_lost;
         self.is_lost.send_if_modified(set);

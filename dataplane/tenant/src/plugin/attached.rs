@@ -6,15 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use tenure_plugin_abi::{Fault, Instance, Module};
-use tenure_types::{BootTime, TenantCode};
-use tokio::sync::oneshot;
+use tenure_types::BootTime;
 use tokio::time::Instant;
 
 use super::modules::{Code, lock};
 use super::tally::Tally;
-use crate::crash::Inside;
 use crate::layout::{ClusterLayout, ClusterName, PluginLayout};
-use crate::messages::{AttachedPlugin, Compiled, Faults, LogLine, Notice, PluginId, PluginState};
+use crate::messages::{Answer, AttachedPlugin, Compiled, Faults, LogLine, Notice, PluginId, PluginState, reply};
 use crate::node::Node;
 
 /// Time in which requests wait for a module that the node doesn't have. Below the timeouts of common client libraries.
@@ -31,6 +29,8 @@ pub(crate) struct Attached {
     pub(super) layout: PluginLayout,
     pub(super) tally: Tally,
     faults: Mutex<Faults>,
+    /// State that the node has.
+    told_state: Mutex<PluginState>,
     /// End of the quarantine, in nanoseconds since boot. Read without a lock by each call.
     quarantined_until: AtomicU64,
     /// Whether the tenant may run plugins.
@@ -72,7 +72,8 @@ impl Attached {
                 .quarantined_until()
                 .map_or(0, BootTime::as_nanos)
                 .into(),
-            faults: plugin.state.faults.into(),
+            faults: plugin.state.faults.clone().into(),
+            told_state: plugin.state.into(),
             is_on: plugin.is_on.into(),
             is_from_start: before.is_none(),
             may_evict: plugin.may_evict,
@@ -125,8 +126,8 @@ impl Attached {
         progress.is_stored && !matches!(progress.told, Some(Compiled::NoMemory { bytes }) if bytes > free_bytes)
     }
 
-    pub(super) fn request_module(&self) -> oneshot::Receiver<Option<Vec<u8>>> {
-        let (reply, answer) = oneshot::channel();
+    pub(super) fn request_module(&self) -> Answer<Option<Vec<u8>>> {
+        let (reply, answer) = reply();
         self.node.tell(Notice::ReadModule(self.id, reply));
         answer
     }
@@ -154,13 +155,10 @@ impl Attached {
         self.is_on.load(Ordering::Relaxed)
     }
 
-    /// Returns this instance or a new one, to run the code of the plugin. A crash is blamed on the tenant while the guard exists.
-    /// Instances count towards the tenant's limit on this node.
-    pub(super) fn enter(&self, existing: Option<Box<dyn Instance>>) -> Result<(Box<dyn Instance>, Inside), Fault> {
-        let inside = Inside::enter(self.cluster.tenant, TenantCode::Plugins);
+    /// Returns this instance or a new one, to run the code of the plugin. Instances count towards the tenant's limit on this node.
+    pub(super) fn instance(&self, existing: Option<Box<dyn Instance>>) -> Result<Box<dyn Instance>, Fault> {
         let module = self.module().filter(|_| self.is_on()).ok_or(Fault::NoRoom)?;
-        let instance = existing.map_or_else(|| module.instantiate(), Ok)?;
-        Ok((instance, inside))
+        existing.map_or_else(|| module.instantiate(), Ok)
     }
 
     /// Returns the rest of the quarantine, and its cause. `None` if the plugin may run.
@@ -186,11 +184,16 @@ impl Attached {
         self.node.tell(Notice::PluginLog(self.id, line));
     }
 
+    /// Sends the state if it has changed.
     pub(crate) fn tell_state(&self) {
         // Locked until it is sent, so that the newest state arrives last.
-        let locked = self.faults();
-        let (stats, faults) = (self.tally.stats(), locked.clone());
-        self.node.tell(Notice::Plugin(self.id, PluginState { stats, faults }));
+        let mut told = lock(&self.told_state);
+        let (stats, faults) = (self.tally.stats(), self.faults().clone());
+        let state = PluginState { stats, faults };
+        if *told != state {
+            told.clone_from(&state);
+            self.node.tell(Notice::Plugin(self.id, state));
+        }
     }
 
     fn faults(&self) -> MutexGuard<'_, Faults> {

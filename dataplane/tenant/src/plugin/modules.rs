@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use tenure_plugin_abi::{Compiler, Module};
 use tracing::warn;
@@ -14,6 +15,9 @@ use super::Attached;
 use crate::budget::{Account, Share};
 use crate::messages::Compiled;
 use crate::process::PluginHostFactory;
+
+/// Timeout for a module from the node, after which it is requested again.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Modules of a tenant.
 pub(crate) struct Modules {
@@ -111,7 +115,10 @@ impl Modules {
         }
         let reading = plugin.request_module();
         drop(plugin);
-        let wasm = reading.blocking_recv().ok().flatten().ok_or(None)?;
+        let wasm = reading
+            .wait_until(Instant::now() + READ_TIMEOUT)
+            .flatten()
+            .ok_or(None)?;
         let host = cache.host.take().map_or_else(|| (self.factory)(), Ok);
         let host = cache.host.insert(host.map_err(Compiled::Refused)?);
         // Unwind safety: a compiler keeps nothing of one module for the next.

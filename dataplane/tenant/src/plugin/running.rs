@@ -246,8 +246,8 @@ impl Running {
         host: Box<CallHost>,
         clock: &Clocks,
     ) -> (Option<Box<CallHost>>, Result<(), PluginError>) {
-        let (mut instance, _inside) = match self.attached.enter(self.instance.take()) {
-            Ok(entered) => entered,
+        let mut instance = match self.attached.instance(self.instance.take()) {
+            Ok(instance) => instance,
             Err(fault) => return (Some(host), Err(self.note_fault(clock, command.name(), fault, false))),
         };
         let begun_at = clock.boot();
@@ -282,8 +282,8 @@ impl Running {
         if begun_at >= until || self.check(begun_at).is_err() {
             return false;
         }
-        let entered = self.attached.enter(self.instance.take());
-        let judged = entered.and_then(|(mut instance, _inside)| {
+        let instance = self.attached.instance(self.instance.take());
+        let judged = instance.and_then(|mut instance| {
             let judged = instance.evict(round);
             self.note_call(clock, begun_at, &mut *instance);
             judged.map(|()| instance)

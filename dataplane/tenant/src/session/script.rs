@@ -12,13 +12,11 @@ use tenure_engine::{Args, CommandError, DatabaseNumber, OwnedArgs, Reply};
 use tenure_ownership::Standing;
 use tenure_ownership::life::Request;
 use tenure_scripts::{Answer, Execution, Host, Interpreter, Progress, Script, ScriptError, Slice};
-use tenure_types::TenantCode;
 use tracing::debug;
 
 use super::dispatch::run_plugin;
 use super::{Dispatch, Found, KeySlots, Next, Registered, Rejection, SessionCall, SessionError};
 use crate::access::{Lack, check};
-use crate::crash::Inside;
 use crate::layout::limit;
 use crate::leases::STUCK_AFTER;
 use crate::output::Writer;
@@ -267,7 +265,6 @@ impl Dispatch<'_, '_> {
         let Some(mut script) = self.session.script.take() else {
             return Ok(Next::Continue);
         };
-        let _inside = Inside::enter(self.routes.cluster().tenant, TenantCode::Scripts);
         let in_transaction = self.session.runs_queue;
         if script.request.is_none() {
             script.slots = KeySlots::of(&command.spec(), args);

@@ -4,17 +4,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
 use crate::layout::ClusterLayout;
-use crate::messages::{AttachedPlugin, Compiled, PluginId, PluginState, Unused};
+use crate::messages::{Answer, AttachedPlugin, Compiled, Notices, PluginId, PluginState, Unused};
 use crate::testing::plugins::{FakeCompiler, FakePlugin, wasm};
 use crate::testing::{cluster, process, until};
 
-fn host(tenant: &Tenant, layout: &ClusterLayout) -> Result<oneshot::Receiver<Unused>, Undelivered> {
-    let ((ended, has_ended), plugins) = (oneshot::channel(), Vec::new());
+fn host(tenant: &Tenant, layout: &ClusterLayout) -> Result<Answer<Unused>, Failed> {
+    let ((ended, has_ended), plugins) = (reply(), Vec::new());
     let layout = Arc::new(layout.clone());
-    tenant.send(Order::Host(NewReplica {
+    tenant.try_execute(Order::Host(NewReplica {
         stream: layout.shards[0].stream,
         cluster: Cluster { layout, plugins },
-        listener: None,
         is_resting: false,
         ended,
     }))?;
@@ -23,11 +22,14 @@ fn host(tenant: &Tenant, layout: &ClusterLayout) -> Result<oneshot::Receiver<Unu
 
 #[tokio::test]
 async fn a_second_replica_of_a_stream_is_refused_until_the_first_has_ended() {
-    let (tenant, layout) = (Tenant::new(cluster().tenant, process(), Arc::new(drop)), cluster());
+    let (tenant, layout) = (
+        Tenant::new(cluster().tenant, process(), Node::new(Arc::new(drop))),
+        cluster(),
+    );
     let first = host(&tenant, &layout).unwrap();
-    assert!(matches!(host(&tenant, &layout), Err(Undelivered::Busy)));
-    tenant.send(Order::Remove(layout.shards[0].stream)).unwrap();
-    assert!(first.await.is_err(), "it was not unused");
+    assert!(matches!(host(&tenant, &layout), Err(Failed::Invalid)));
+    tenant.remove(layout.shards[0].stream);
+    assert!(first.await.is_none(), "it was not unused");
     assert!(tenant.measure().await.is_empty(), "its worker ends with it");
     host(&tenant, &layout).unwrap();
 }
@@ -35,21 +37,17 @@ async fn a_second_replica_of_a_stream_is_refused_until_the_first_has_ended() {
 #[tokio::test]
 async fn a_tenant_that_is_dropped_ends_its_replicas_and_its_threads() {
     let notices: Notices = Arc::new(drop);
-    let tenant = Tenant::new(cluster().tenant, process(), Arc::clone(&notices));
+    let tenant = Tenant::new(cluster().tenant, process(), Node::new(Arc::clone(&notices)));
     let replica = host(&tenant, &cluster()).unwrap();
     drop(tenant);
-    assert!(replica.await.is_err());
+    assert!(replica.await.is_none());
     until(|| Arc::strong_count(&notices) == 1).await;
 }
 
 #[tokio::test]
 async fn a_runtime_of_plugins_starts_at_the_first_plugin_and_compiles_each_module_once() {
     let (compiler, starts) = (Arc::<FakeCompiler>::default(), Arc::<AtomicUsize>::default());
-    let (mut process, made, counted) = (
-        Arc::into_inner(process()).unwrap(),
-        Arc::clone(&compiler),
-        Arc::clone(&starts),
-    );
+    let (mut process, made, counted) = (process(), Arc::clone(&compiler), Arc::clone(&starts));
     process.plugin_host = Arc::new(move || {
         counted.fetch_add(1, Ordering::SeqCst);
         Ok(Arc::clone(&made) as _)
@@ -57,16 +55,14 @@ async fn a_runtime_of_plugins_starts_at_the_first_plugin_and_compiles_each_modul
     let (sender, mut results) = tokio::sync::mpsc::unbounded_channel();
     let notices = move |notice| {
         if let Notice::ReadModule(id, reply) = notice {
-            reply
-                .send(Some(wasm(if id.0 == 3 { "u" } else { "t" }, "1.0.0")))
-                .unwrap();
+            reply.send(Some(wasm(if id.0 == 3 { "u" } else { "t" }, "1.0.0")));
         } else if let Notice::Compiled(_, compiled) = notice {
             sender.send(compiled).unwrap();
         }
     };
-    let tenant = Tenant::new(cluster().tenant, Arc::new(process), Arc::new(notices));
+    let tenant = Tenant::new(cluster().tenant, process, Node::new(Arc::new(notices)));
     let _replica = host(&tenant, &cluster()).unwrap();
-    tenant.send(Order::Tick).unwrap();
+    tenant.modules.resume();
     assert_eq!(starts.load(Ordering::SeqCst), 0);
     let attached = |(id, name)| AttachedPlugin {
         id: PluginId(id),
@@ -76,7 +72,7 @@ async fn a_runtime_of_plugins_starts_at_the_first_plugin_and_compiles_each_modul
         state: PluginState::default(),
     };
     let (layout, plugins) = (Arc::new(cluster()), [(1, "t"), (2, "t"), (3, "u")].map(attached).into());
-    tenant.send(Order::Configure(Cluster { layout, plugins })).unwrap();
+    tenant.configure(Cluster { layout, plugins }).unwrap();
     for _ in 0..3 {
         assert_eq!(results.recv().await, Some(Compiled::Commands));
     }

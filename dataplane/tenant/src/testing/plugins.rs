@@ -168,7 +168,6 @@ impl Module for FakePlugin {
     }
 
     fn instantiate(&self) -> Result<Box<dyn Instance>, Fault> {
-        assert_is_blamed();
         if self.is_full.load(Ordering::SeqCst) {
             return Err(Fault::NoRoom);
         }
@@ -187,14 +186,6 @@ impl Module for FakePlugin {
             calls: 0,
         }))
     }
-}
-
-/// In every test with a plugin, a crash in its code must be blamed on it.
-fn assert_is_blamed() {
-    assert!(matches!(
-        crate::crash::running(),
-        Some((_, tenure_types::TenantCode::Plugins))
-    ));
 }
 
 fn word(name: &str) -> String {
@@ -218,14 +209,12 @@ impl Drop for FakeInstance {
 
 impl Instance for FakeInstance {
     fn call(&mut self, command: usize, mut host: Box<dyn Host>) -> (Box<dyn Host>, Result<(), Failure>) {
-        assert_is_blamed();
         self.calls += 1;
         let outcome = self.act(&self.words[command].clone(), &mut *host);
         (host, outcome)
     }
 
     fn evict(&mut self, round: &mut EvictionRound) -> Result<(), Fault> {
-        assert_is_blamed();
         self.calls += 1;
         let held = self.held.lock().unwrap().take();
         if let Some((judges, release)) = held {

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustls::ServerConfig;
-use tenure_lobby::Seat;
+use tenure_lobby::{Lobby, Seat};
 use tenure_log::{Create, Fence, Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_ownership::{ENGINE_VERSION, Standing};
-use tenure_types::{BootTime, Clock, Epoch, Incarnation, LeaseLength, NodeId, Owner, WallTime};
-use tokio::io::{DuplexStream, duplex};
+use tenure_types::{BootTime, Clock, Epoch, Incarnation, LeaseLength, NodeId, Owner, StreamId, WallTime};
+use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -23,16 +23,20 @@ use crate::client::{Client, ClientIds};
 use crate::clocks::Clocks;
 use crate::connection::{Buffers, Connection};
 use crate::entrance::Entrances;
-use crate::forwarded::PeerKey;
+use crate::forwarded::{ACCEPTED, PeerKey, read_header};
 use crate::layout::ClusterLayout;
 use crate::leases::Leases;
 use crate::listener::{Listener, TlsSettings};
-use crate::messages::{AttachedPlugin, ChangeError, Notice, Platform, PluginId, PluginState};
+use crate::messages::{
+    AttachedPlugin, ChangeError, Handed, Notice, Offer, Platform, PluginId, PluginState, Settings, reply,
+};
 use crate::node::Node;
 use crate::observe::{Watcher, Watchers, observe_all};
 use crate::plugin::Attached;
-use crate::process::{DEMOTE_AFTER, Heaps, Ids, Process, Settings};
+use crate::process::{Process, Seeds};
+use crate::remote::LogLink;
 use crate::replica::{Replica, ReplicaParts, Replicas, apply_observations, renew_now, run_replica};
+use crate::sockets::prepared;
 
 /// Running listener with its replica.
 pub(crate) struct Served {
@@ -140,8 +144,9 @@ async fn loading_from(options: MemoryOptions, cluster: ClusterLayout, tls: Optio
     let has_room = Arc::new(AtomicBool::new(true));
     parts.services.node = Node::for_tests(Arc::clone(&has_room));
     let replica = Replica::new(parts);
-    let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let address = socket.local_addr().unwrap();
+    let entrances = Entrances::default();
+    let entrance = entrances.open(replica.stream());
+    let address = open_port(entrances, replica.stream(), Arc::clone(&replica.services.node));
     let buffers = Rc::<Buffers>::default();
     let listener = Listener {
         replica: crate::replica::Incumbent::new(&replica),
@@ -151,12 +156,10 @@ async fn loading_from(options: MemoryOptions, cluster: ClusterLayout, tls: Optio
         ids: Arc::new(ClientIds::new()),
         tls: Rc::new(TlsSettings::new(tls)),
         node: Arc::clone(&replica.services.node),
-        lobby: Pools::for_tests().lobby,
         closer: Pools::for_tests().closer,
     };
     let port = crate::listener::Port {
-        listener: Some(socket),
-        entrance: Entrances::default().open(replica.stream()),
+        entrance,
         on_unused: None,
     };
     let (stop, stopped) = watch::channel(false);
@@ -172,6 +175,45 @@ async fn loading_from(options: MemoryOptions, cluster: ClusterLayout, tls: Optio
         stop,
         task,
     }
+}
+
+/// Opens a port that leads to a replica, like a node. Without peers it waits for no header, so a client can be served before it sends.
+pub(crate) fn open_port(entrances: Entrances, stream: StreamId, node: Arc<Node>) -> SocketAddr {
+    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let (listener, lobby) = (TcpListener::from_std(listener).unwrap(), Lobby::new(Pools::TEST_SEATS));
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut socket, addresses)) = prepared(listener.accept().await) {
+            let (entrances, platform, lobby): (_, _, Lobby) = (entrances.clone(), node.platform(), lobby.clone());
+            tokio::spawn(async move {
+                let header = match platform.peers.is_empty() {
+                    true => None,
+                    false => read_header(&mut socket).await.ok()?,
+                };
+                let offer = Offer {
+                    stream,
+                    header,
+                    sender: header.and_then(|header| platform.sender_of(&header)),
+                    addresses,
+                };
+                let ((accepted, way), (seat, has_left)) = (reply(), reply());
+                entrances.offer(offer, accepted);
+                let way = way.await?;
+                if header.is_some_and(|header| header.forwarded.is_some()) {
+                    socket.write_u8(ACCEPTED).await.ok()?;
+                }
+                way.send(Handed {
+                    socket: socket.into_std().ok()?.into(),
+                    received: Vec::new(),
+                    seat,
+                    is_open: None,
+                });
+                lobby.enter(offer.source()).unless_evicted(has_left).await
+            });
+        }
+    });
+    address
 }
 
 /// Clock for [`Served::advance_clock_on_read`].
@@ -349,9 +391,9 @@ impl Node {
     pub(crate) fn for_tests(has_room: Arc<AtomicBool>) -> Arc<Self> {
         let node = Self::new(Arc::new(move |notice| {
             if let Notice::TakeRoom(_, reply) = notice {
-                let _ = reply.send(has_room.load(Ordering::Relaxed));
+                reply.send(has_room.load(Ordering::Relaxed));
             } else if let Notice::ChangeUsers(_, reply) = notice {
-                let _ = reply.send(Err(ChangeError::NoSession));
+                reply.send(Err(ChangeError::NoSession));
             }
         }));
         node.change_platform(|platform| platform.durable_copies = 2);
@@ -370,8 +412,9 @@ impl Leases {
     pub(crate) async fn renew_for_tests(&self, log: &dyn Log, clocks: &Clocks) {
         let (sender, notices) = std::sync::mpsc::channel();
         self.renew(&Node::new(Arc::new(move |notice| sender.send(notice).unwrap())), clocks);
-        if let Ok(Notice::Renew(sent, renewals)) = notices.try_recv() {
-            let mut answers = log.renew(renewals);
+        if let Ok(Notice::Renew(renewals)) = notices.try_recv() {
+            let sent = clocks.boot();
+            let mut answers = log.renew(renewals.into_iter().map(|(renew, _)| renew).collect());
             while let Some(answer) = futures::StreamExt::next(&mut answers).await {
                 self.on_answer(sent, answer, clocks);
             }
@@ -401,26 +444,30 @@ pub(crate) fn attach(cluster: &ClusterLayout, before: &[Arc<Attached>]) -> Vec<A
 }
 
 /// Returns the process of node 1, with a log of its own. Its clock stands still.
-pub(crate) fn process() -> Arc<Process> {
+pub(crate) fn process() -> Process {
     let clock = Arc::new(ManualClock::new());
-    Arc::new(Process {
+    let log = LogLink {
+        log: Arc::new(MemoryLog::new(Arc::clone(&clock) as _, MemoryOptions::default())),
+        answers: None.into(),
+    };
+    Process {
         settings: Settings {
             node: NodeId::new(1),
             zone: Arc::default(),
             workers: std::num::NonZeroUsize::MIN,
             lease: LeaseLength::from_millis(3000).unwrap(),
             reply_deadline: Duration::from_secs(60),
-            demote_after: DEMOTE_AFTER,
+            connections_max: 10_000,
+            clients_memory_bytes_max: 1 << 30,
             engine_version: ENGINE_VERSION,
         },
-        log: Arc::new(MemoryLog::new(Arc::clone(&clock) as _, MemoryOptions::default())),
+        logs: vec![Arc::new(log)],
         clock: Clocks::new(clock),
         snapshots: None,
         compiler: compiler(),
         plugin_host: host(Known::get()),
-        supervisor: tokio::runtime::Handle::current(),
         pools: Pools::for_tests(),
-        heaps: Heaps::default(),
-        ids: Ids::new(1),
-    })
+        seeds: Seeds::new(1),
+        client_ids: Arc::new(ClientIds::new()),
+    }
 }

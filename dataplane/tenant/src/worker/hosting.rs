@@ -1,5 +1,5 @@
 //! Adding and removing the replicas of a worker.
-//! Guarantees that a removed replica closes its port at once. Before it is dropped, it acknowledges executed writes, releases its epoch and
+//! Guarantees that a removed replica takes no more clients. Before it is dropped, it acknowledges executed writes, releases its epoch and
 //! closes its connections, each with a timeout. A sleeping replica without connections is dropped too, and the node is notified.
 //! A successor starts after its predecessor. When the holder of an address stops, the other replica at that address restarts.
 //! Leaves to the tenant which replicas run on which worker, and that a stream has at most one.
@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use tenure_engine::slices::SLICE_BYTES_MAX;
+use tenure_log::Log;
 use tenure_ownership::life::Event;
 use tenure_types::StreamId;
 use tokio::sync::watch;
@@ -31,6 +32,7 @@ use crate::connection::Buffers;
 use crate::entrance::Entrance;
 use crate::forwarded::MOVE_TIMEOUT;
 use crate::layout::{ClusterLayout, ClusterName};
+use crate::leases::Pulse;
 use crate::listener::{Listener, Port, TlsSettings};
 use crate::messages::Notice;
 use crate::plugin::{Natives, Plugins};
@@ -38,7 +40,6 @@ use crate::relay::relay;
 use crate::replica::{Incumbent, News, Replica, ReplicaConfig, ReplicaParts, Replicas, Services, run_replica};
 use crate::session::Table;
 use crate::topology::Topology;
-use crate::watchdog::Watched;
 
 /// Timeout for a stopping replica to release its epoch. Longer than the client drain, the wait for verdicts and the release together.
 const EPOCH_RELEASE_TIMEOUT: Duration = Duration::from_secs(9);
@@ -49,7 +50,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Replicas of a worker, and the resources that they share.
 pub(super) struct Hosting {
     shared: Arc<Shared>,
-    watched: Arc<Watched>,
+    pulse: Arc<Pulse>,
+    log: Arc<dyn Log>,
     budget: Rc<Budget>,
     table: Rc<Table>,
     natives: Rc<Natives>,
@@ -58,7 +60,7 @@ pub(super) struct Hosting {
     clusters: BTreeMap<ClusterName, Cluster>,
     running: BTreeMap<StreamId, RunningReplica>,
     tasks: JoinSet<StreamId>,
-    /// Replicas waiting to start: for their predecessor, for file descriptors, or for their previous instance to end.
+    /// Replicas waiting to start: for their predecessor, or for their previous instance to end.
     waiting: Vec<ToHost>,
     news: Rc<News>,
     reporter: Rc<Reporter>,
@@ -75,14 +77,13 @@ struct Cluster {
 
 impl ClusterConfig {
     /// Returns a replica with this configuration, or `None` if the layout no longer has the shard.
-    fn hosted(self: &Arc<Self>, stream: StreamId, restart: Restart) -> Option<ToHost> {
+    fn hosted(self: &Arc<Self>, stream: StreamId, hosted: Arc<Hosted>) -> Option<ToHost> {
         Some(ToHost {
             shard: self.layout.shard(stream)?.clone(),
             config: Arc::clone(self),
-            listener: restart.listener,
             entrance: None,
             is_resting: false,
-            hosted: restart.hosted,
+            hosted,
         })
     }
 }
@@ -91,7 +92,7 @@ struct RunningReplica {
     replica: Rc<Replica>,
     cluster: ClusterName,
     /// `None` if the replica is being removed.
-    restart: Option<Restart>,
+    restart: Option<Arc<Hosted>>,
     /// Entrance of a replica that is becoming dormant.
     entrance: Rc<Cell<Option<Entrance>>>,
     stop: watch::Sender<bool>,
@@ -108,12 +109,6 @@ struct AddressTasks {
     next_port: Rc<Cell<Option<Port>>>,
 }
 
-/// Parts of a [`ToHost`] that survive restarts.
-struct Restart {
-    listener: Option<Arc<std::net::TcpListener>>,
-    hosted: Arc<Hosted>,
-}
-
 impl RunningReplica {
     /// Takes the parts needed to restart the replica. `None` if it is being removed.
     fn again(&mut self, clusters: &BTreeMap<ClusterName, Cluster>) -> Option<ToHost> {
@@ -121,7 +116,7 @@ impl RunningReplica {
         config.hosted(self.replica.stream(), self.restart.take()?)
     }
 
-    /// Stops the replica, and closes its port at once.
+    /// Stops the replica, and closes its entrance at once.
     fn stop(&mut self) {
         self.restart = None;
         self.stop.send_replace(true);
@@ -134,13 +129,14 @@ impl RunningReplica {
 }
 
 impl Hosting {
-    pub(super) fn new(shared: Arc<Shared>, watched: Arc<Watched>) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, pulse: Arc<Pulse>, log: Arc<dyn Log>) -> Self {
         let replicas = Rc::<Replicas>::default();
-        let reporter = Reporter::new(Rc::clone(&replicas), Arc::clone(&shared), Arc::clone(&watched));
+        let reporter = Reporter::new(Rc::clone(&replicas), Arc::clone(&shared));
         Self {
             budget: Budget::of(&shared.process.pools, shared.id, Arc::clone(&shared.quotas)),
             shared,
-            watched,
+            pulse,
+            log,
             table: Rc::new(commands::table()),
             natives: Rc::new(Natives::new()),
             buffers: Rc::default(),
@@ -171,17 +167,15 @@ impl Hosting {
             WorkerOrder::Configure(config) => self.configure(config),
             WorkerOrder::Measure(done) => {
                 let replicas = self.replicas.list().into_iter().filter(|replica| replica.has_slots());
-                let measured = replicas.map(|replica| replica.measure()).collect();
-                // The caller may have given up.
-                let _ = done.send(measured);
+                done.send(replicas.map(|replica| replica.measure()).collect());
             }
         }
     }
 
     /// Starts a replica, or adds it to `waiting`.
     pub(super) fn host(&mut self, hosted: ToHost) {
-        let (shard, process) = (&hosted.shard.name, Arc::clone(&self.shared.process));
-        let node = process.settings.node;
+        let shared = &Arc::clone(&self.shared);
+        let (process, node) = (&shared.process, shared.process.settings.node);
         let before = hosted.config.layout.predecessor_of(hosted.shard.stream, node);
         let serves = |before: &&RunningReplica| !*before.stop.borrow() && before.replica.holds_address();
         let (predecessor, address) = match before.map(|stream| self.running.get(&stream).filter(serves)) {
@@ -189,19 +183,9 @@ impl Hosting {
             Some(Some(before)) => (Some(Rc::clone(&before.replica)), Rc::clone(&before.address)),
             Some(None) => return self.waiting.push(hosted),
         };
-        let socket =
-            |listener: &std::net::TcpListener| listener.try_clone().and_then(tokio::net::TcpListener::from_std);
-        let socket = match hosted.listener.as_deref().map(socket).transpose() {
-            Ok(socket) => socket,
-            Err(error) => {
-                warn!(shard, %error, "could not listen on a port, retrying");
-                return self.waiting.push(hosted);
-            }
-        };
         let ToHost {
             config,
             shard,
-            listener,
             entrance,
             is_resting,
             hosted,
@@ -219,7 +203,6 @@ impl Hosting {
         };
         let cluster = self.clusters.entry(key.clone()).or_insert_with(new);
         let stream = shard.stream;
-        let shared = &self.shared;
         let replica = Replica::new(ReplicaParts {
             config: ReplicaConfig {
                 node,
@@ -234,18 +217,18 @@ impl Hosting {
             },
             services: Services {
                 clock: Arc::clone(&process.clock),
-                log: Arc::clone(&process.log),
+                log: Arc::clone(&self.log),
                 snapshots: process.snapshots.clone(),
                 leases: Arc::clone(&shared.leases),
-                pulse: Arc::clone(&self.watched.pulse),
+                pulse: Arc::clone(&self.pulse),
                 node: Arc::clone(&shared.node),
                 budget: Rc::clone(&self.budget),
-                meter: shared.meters.add(&self.watched, stream),
+                meter: shared.meters.add(stream),
             },
             topology: Rc::clone(&cluster.topology),
             plugins: Rc::clone(&cluster.plugins),
             compiler: Arc::clone(&process.compiler),
-            seed: process.ids.next_seed(),
+            seed: process.seeds.next(),
             news: Rc::clone(&self.news),
             predecessor,
         });
@@ -269,7 +252,6 @@ impl Hosting {
             }
         };
         let port = Port {
-            listener: socket,
             entrance: entrance.unwrap_or_else(|| shared.entrances.open(stream)),
             on_unused: Some(Box::new(on_unused)),
         };
@@ -291,10 +273,7 @@ impl Hosting {
         let running = RunningReplica {
             replica,
             cluster: key,
-            restart: Some(Restart {
-                listener,
-                hosted: Arc::clone(&hosted),
-            }),
+            restart: Some(Arc::clone(&hosted)),
             entrance: returned,
             stop,
             address,
@@ -311,10 +290,9 @@ impl Hosting {
             next_port: Rc::clone(&address.next_port),
             table: Rc::clone(&self.table),
             buffers: Rc::clone(&self.buffers),
-            ids: Arc::clone(&self.shared.process.ids.clients),
+            ids: Arc::clone(&self.shared.process.client_ids),
             tls,
             node: Arc::clone(&self.shared.node),
-            lobby: self.shared.process.pools.lobby.clone(),
             closer: self.shared.process.pools.closer.sibling(),
         };
         // Before the first client can subscribe.
@@ -328,11 +306,6 @@ impl Hosting {
         let is_due = |hosted: &mut ToHost| which(hosted) && !self.running.contains_key(&hosted.shard.stream);
         let waiting: Vec<_> = self.waiting.extract_if(.., is_due).collect();
         waiting.into_iter().for_each(|hosted| self.host(hosted));
-    }
-
-    /// Stops all replicas, and starts them again from their snapshots. Their ports stay open.
-    pub(super) fn reload(&mut self) {
-        self.restart(|_| true);
     }
 
     fn restart(&mut self, which: impl Fn(&RunningReplica) -> bool) {
@@ -360,8 +333,7 @@ impl Hosting {
         for hosted in std::mem::take(&mut self.waiting) {
             let is_changed = ClusterName::of(&hosted.config.layout) == name;
             self.waiting.extend(if is_changed {
-                let (stream, ToHost { listener, hosted, .. }) = (hosted.shard.stream, hosted);
-                config.hosted(stream, Restart { listener, hosted })
+                config.hosted(hosted.shard.stream, hosted.hosted)
             } else {
                 Some(hosted)
             });
@@ -411,9 +383,11 @@ impl Hosting {
             return;
         };
         let is_needed = self.running.values().any(|running| running.cluster == left.cluster);
-        if !is_needed {
-            self.clusters.remove(&left.cluster);
+        // The node ends the process with its last replica, so it gets the figures first.
+        if !is_needed && let Some(cluster) = self.clusters.remove(&left.cluster) {
+            cluster.config.plugins.iter().for_each(|plugin| plugin.tell_state());
         }
+        self.shared.tell_usage();
         drop_in_background(left.replica.take_image());
         self.reporter.publish();
         if let Some(entrance) = left.entrance.take().filter(|_| left.restart.is_some()) {
@@ -460,7 +434,7 @@ async fn run_to_end(
     let deadline = moved_at.max(Instant::now()) + LAST_REPLIES_TIMEOUT;
     if timeout_at(deadline, &mut listening).await.is_err() {
         listening.abort();
-        // Wait until the port and the connections are closed.
+        // Wait until the connections are closed.
         let _ = listening.await;
     }
     stream

@@ -11,10 +11,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Shared, sweep};
-use crate::layout::limit;
 use crate::messages::{Notice, ReplicaReport};
 use crate::replica::{News, Replicas};
-use crate::watchdog::Watched;
 
 /// Interval between reports of numbers, such as keys and connections, while there is activity.
 const NUMBERS_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,7 +21,6 @@ const NUMBERS_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Reporter {
     replicas: Rc<Replicas>,
     shared: Arc<Shared>,
-    worker: Arc<Watched>,
     reported: RefCell<Vec<ReplicaReport>>,
 }
 
@@ -35,11 +32,10 @@ impl Drop for Reporter {
 }
 
 impl Reporter {
-    pub(super) fn new(replicas: Rc<Replicas>, shared: Arc<Shared>, worker: Arc<Watched>) -> Self {
+    pub(super) fn new(replicas: Rc<Replicas>, shared: Arc<Shared>) -> Self {
         Self {
             replicas,
             shared,
-            worker,
             reported: RefCell::default(),
         }
     }
@@ -51,16 +47,6 @@ impl Reporter {
 
     fn publish_if(&self, with_numbers: bool) {
         let replicas = self.replicas.list();
-        let awake = replicas.iter().filter(|replica| !replica.phase().is_asleep());
-        let reserved = awake.map(|replica| {
-            replica
-                .topology()
-                .layout()
-                .reserved_bytes(replica.stream(), replica.config.node)
-        });
-        self.worker
-            .heap
-            .set_reserved_bytes(limit(reserved.fold(0, u64::saturating_add)));
         let now: Vec<_> = replicas.iter().map(|replica| replica.report()).collect();
         let reported = self.reported.borrow();
         let is_news = if with_numbers {

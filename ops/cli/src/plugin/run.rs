@@ -20,8 +20,8 @@ use tenure_plugin_host::{Options, PluginHost};
 use tenure_program::failure::{DEFECT, Failure, OrHint};
 use tenure_program::machine_clock::MachineClock;
 use tenure_server::{
-    ClusterLayout, DataNode, DataNodeOptions, Layout, LogFactory, PluginLayout, ReplicaLayout, ShardLayout, SlotRange,
-    Users,
+    ClusterLayout, DataNode, DataNodeOptions, InProcess, Layout, LogFactory, Parts, PluginLayout, ReplicaLayout,
+    ShardLayout, SlotRange, Users,
 };
 use tenure_types::{Clock, ClusterSpec, EvictionPolicy, GroupId, LeaseLength, NodeId, StreamId, TenantId, TenantSpec};
 use tokio::runtime::Runtime;
@@ -139,11 +139,13 @@ fn start(options: DataNodeOptions, clock: Arc<dyn Clock>, module: Arc<dyn Module
     let log = MemoryLog::new(Arc::clone(&clock), MemoryOptions::default());
     let log: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
     let host: Arc<dyn Compiler> = Arc::new(Precompiled(module));
-    let (scripts, plugins) = (
-        Arc::new(tenure_scripts::CompileInProcess),
-        Arc::new(move || Ok(Arc::clone(&host))),
-    );
-    let node = DataNode::start(options, clock, log, None, scripts, plugins).or_hint(DEFECT)?;
+    let tenants = InProcess(Parts {
+        clock: Arc::clone(&clock) as _,
+        read_snapshot: None,
+        compiler: Some(Arc::new(tenure_scripts::CompileInProcess)),
+        plugin_host: Arc::new(move || Ok(Arc::clone(&host))),
+    });
+    let node = DataNode::start(options, clock, log, None, Arc::new(tenants)).or_hint(DEFECT)?;
     node.set_module_reader(Arc::new(|_| Some(Vec::new())));
     Ok(node)
 }

@@ -196,7 +196,14 @@ fn node_row(process: &Process<'_>, at: WallTime) -> Row {
             Cell::name(if process.scrape.is_ok() { "up" } else { "DOWN" }),
         ),
         ("CPU", 1, of(cpu, Cell::share(samples.rate(cpu)))),
-        ("MEMORY", 2, of(memory, Cell::bytes(samples.sum(memory)))),
+        (
+            "MEMORY",
+            2,
+            of(
+                memory,
+                Cell::bytes(samples.sum(memory) + samples.sum("tenure_children_memory_bytes")),
+            ),
+        ),
         ("SHARDS", 3, of("tenure_workers", primaries.of(replicas))),
         ("OPS/S", 4, of("tenure_workers", Cell::count(operations))),
         ("VERSION", 5, Cell::name(version)),

@@ -9,7 +9,7 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
     rows: &[("Process", &[
         panel(Stat(Seconds), "Uptime", &[("", "min(time() - process_start_time_seconds{..instance})")])
             .note("Time since the last start of a process."),
-        panel(Stat(Bytes), "Memory", &[("", "sum(process_resident_memory_bytes{..instance})")]),
+        panel(Stat(Bytes), "Memory", &[("", "sum(process_resident_memory_bytes{..instance} + tenure_children_memory_bytes{..instance})")]),
         panel(Stat(Share), "Open files", &[("", "max(process_open_fds{..instance} / process_max_fds{..instance})")]).limits(0.7, 0.9)
             .note("Share of the limit, in the process with the highest share."),
         panel(Stat(Seconds), "Certificate expires in", &[("", "min(last_over_time(tenure_certificate_expires_at_seconds{..instance}[14d]) and on (instance) up) - time()")]).limits(30.0 * DAY, 7.0 * DAY),
@@ -19,7 +19,7 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
         panel(Lines(Share), "Busiest threads", &[
             ("{{instance}} {{thread}}", "topk(8, sum by (instance, thread) (rate(tenure_thread_cpu_seconds_total{..instance}[..])))"),
         ]).note("A thread at 100 % is overloaded."),
-        panel(Lines(Bytes), "Memory by process", &[("{{instance}}", "sum by (instance) (process_resident_memory_bytes{..instance})")]),
+        panel(Lines(Bytes), "Memory by process", &[("{{instance}}", "sum by (instance) (process_resident_memory_bytes{..instance} + tenure_children_memory_bytes{..instance})")]),
     ]), ("Data nodes", &[
         panel(Stat(YesNo), "Session with the control plane", &[("", "min(tenure_control_session_up{..instance})")]).limits(1.0, 0.5)
             .note("No: the node serves its shards, but does not receive changes."),

@@ -16,6 +16,7 @@ use tenure_devcluster::{LogNodesOptions, Profile};
 use tenure_proxies::Links;
 use tenure_types::NodeId;
 
+use crate::support::platform::{children, kill, pause};
 use crate::support::power_loss_disks::PowerLossDisks;
 use crate::support::scenario::{Scenario, run};
 use crate::support::shard::Shards;
@@ -399,6 +400,10 @@ fn replies_are_linearizable_during_random_faults() {
 enum Fault {
     PrimaryKilled,
     PrimaryPaused,
+    TenantKilled,
+    TenantPaused,
+    /// Only the node is frozen, and the process of its tenant runs on.
+    NodePaused,
     CallsLost,
     AnswersLost,
     PrimaryCutOff,
@@ -408,9 +413,12 @@ enum Fault {
 }
 
 impl Fault {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 11] = [
         Self::PrimaryKilled,
         Self::PrimaryPaused,
+        Self::TenantKilled,
+        Self::TenantPaused,
+        Self::NodePaused,
         Self::CallsLost,
         Self::AnswersLost,
         Self::PrimaryCutOff,
@@ -427,7 +435,11 @@ impl Fault {
             log_links,
             ..
         } = &scenario.shards;
+        let node = data.process(primary).unwrap().id();
         match self {
+            Self::TenantKilled => children(node, "tenure-tenant").into_iter().for_each(kill),
+            Self::TenantPaused => children(node, "tenure-tenant").into_iter().for_each(pause),
+            Self::NodePaused => pause(node),
             Self::PrimaryKilled => _ = data.kill(primary).await.unwrap(),
             Self::PrimaryPaused => data.pause(primary).unwrap(),
             Self::CallsLost => data_links.hold_sent(primary).unwrap(),
@@ -449,7 +461,9 @@ impl Fault {
         } = &mut scenario.shards;
         match self {
             Self::PrimaryKilled => data.restart(primary).await.unwrap(),
-            Self::PrimaryPaused => data.resume(primary).unwrap(),
+            // The node starts it again.
+            Self::TenantKilled => {}
+            Self::PrimaryPaused | Self::TenantPaused | Self::NodePaused => data.resume(primary).unwrap(),
             Self::CallsLost | Self::AnswersLost | Self::PrimaryCutOff => data_links.heal(primary).unwrap(),
             Self::LogLeaderKilled => log.restart(leader).await.unwrap(),
             Self::LogLeaderCutOff => log_links.heal(leader).unwrap(),

@@ -12,7 +12,7 @@ use tenure_compat::seeds;
 use tenure_types::NodeId;
 
 use crate::support::control_plane::{Plane, Shape, TENANT};
-use crate::support::platform::{is_alive, kill};
+use crate::support::platform::{children, is_alive, kill};
 use crate::support::redis_server::RedisServer;
 use crate::support::shard::Shards;
 use crate::support::wait::until_true;
@@ -32,13 +32,9 @@ async fn ask(client: &mut impl ConnectionLike, words: &[&str]) -> String {
     }
 }
 
-/// Returns the process ids of the children of a data node.
+/// Returns the process ids of the compilers of a data node.
 fn compilers(plane: &Plane, node: NodeId) -> Vec<u32> {
-    let parent = format!("\nPPid:\t{}\n", plane.data.process(node).unwrap().id());
-    let pids = fs::read_dir("/proc").unwrap().flatten();
-    let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(|pid| fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| status.contains(&parent)))
-        .collect()
+    children(plane.data.process(node).unwrap().id(), "tenure-compiler")
 }
 
 #[tokio::test]

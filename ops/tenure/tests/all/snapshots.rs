@@ -19,6 +19,7 @@ use tenure_types::{Lsn, StreamId};
 use crate::support::control_plane::cluster::{check_keys, lacks_keys, read_only, write_keys};
 use crate::support::control_plane::load::Load;
 use crate::support::control_plane::{Plane, Shape, TENANT};
+use crate::support::platform::children;
 use crate::support::redis_server::{Data, RedisServer, data_of, redis_8, valkey_9};
 use crate::support::s3_server::S3Server;
 use crate::support::wait::{until, until_true};
@@ -59,15 +60,6 @@ async fn fill(client: &ClusterConnection, keys: std::ops::Range<usize>) {
 fn snapshots(plane: &Plane, cluster: &str) -> Vec<Snapshot> {
     let list: List<Snapshot> = plane.shell.json(&["snapshot", "list", cluster]);
     list.items
-}
-
-/// Returns the ids of the children of a process.
-fn children(parent: u32) -> Vec<u32> {
-    let parent = format!("\nPPid:\t{parent}\n");
-    let pids = fs::read_dir("/proc").unwrap().flatten();
-    let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(|pid| fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| status.contains(&parent)))
-        .collect()
 }
 
 /// Returns the data that redis-server loads from the newest file of each shard.
@@ -277,7 +269,10 @@ async fn a_killed_parser_fails_only_its_job_and_the_next_attempt_makes_the_snaps
     plane.tenure("snapshot create shop --wait");
     let fleet = plane.snapshot.as_ref().unwrap();
     let snapshotter = fleet.process(fleet.id()).unwrap();
-    until_true("no parser is left", async || children(snapshotter.id()).is_empty()).await;
+    until_true("no parser is left", async || {
+        children(snapshotter.id(), "tenure-parser").is_empty()
+    })
+    .await;
 
     // Opening a named pipe blocks, so the next job waits with its parser for the file that it begins with.
     let pipe = plane.snapshots().join("pipe");
@@ -292,7 +287,7 @@ async fn a_killed_parser_fails_only_its_job_and_the_next_attempt_makes_the_snaps
     let () = client.set("second", 2).await.unwrap();
     plane.tenure("snapshot create shop");
     let parser = until("a parser is confined", async || {
-        let parser = children(snapshotter.id()).pop()?;
+        let parser = children(snapshotter.id(), "tenure-parser").pop()?;
         let limits = fs::read_to_string(format!("/proc/{parser}/limits")).ok()?;
         let limit = |name| {
             limits
@@ -318,7 +313,10 @@ async fn a_killed_parser_fails_only_its_job_and_the_next_attempt_makes_the_snaps
         output.contains("the process that parses the data has ended"),
         "{output}"
     );
-    until_true("no parser is left", async || children(snapshotter.id()).is_empty()).await;
+    until_true("no parser is left", async || {
+        children(snapshotter.id(), "tenure-parser").is_empty()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

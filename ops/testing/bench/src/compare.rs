@@ -330,11 +330,12 @@ pub(crate) fn measure(server: &Server, load: Load, round: u32, requests: u64) ->
 }
 
 fn cpu_of(processes: &[Member]) -> Result<Vec<Cpu>> {
-    processes.iter().map(|member| Cpu::of(member.pid)).collect()
+    processes.iter().map(|member| Cpu::with_children(member.pid)).collect()
 }
 
 fn used_since(before: &[Cpu], processes: &[Member]) -> Result<Vec<(String, Cpu)>> {
-    let used = |(member, before): (&Member, &Cpu)| Ok((member.name.clone(), Cpu::of(member.pid)?.since(*before)));
+    let used =
+        |(member, before): (&Member, &Cpu)| Ok((member.name.clone(), Cpu::with_children(member.pid)?.since(*before)));
     processes.iter().zip(before).map(used).collect()
 }
 

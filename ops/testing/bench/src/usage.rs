@@ -4,6 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result};
 use serde::Serialize;
+use tenure_devcluster::children;
 
 /// Resolution of CPU times in `/proc`. Linux uses hundredths of a second on all platforms that Tenure supports.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -30,6 +31,15 @@ impl Cpu {
         stat.cpu(USER_TICKS, SYSTEM_TICKS)
     }
 
+    /// CPU time of a process and of its children that run, such as the tenants of a data node.
+    pub(crate) fn with_children(pid: u32) -> Result<Self> {
+        let children = children(pid).into_iter().filter_map(|(child, _)| Self::of(child).ok());
+        Ok(children.fold(Self::of(pid)?, |sum, child| Self {
+            user_seconds: sum.user_seconds + child.user_seconds,
+            system_seconds: sum.system_seconds + child.system_seconds,
+        }))
+    }
+
     /// CPU time of this process's children that have ended.
     pub(crate) fn of_ended_children() -> Result<Self> {
         let stat = Stat::read("/proc/self/stat")?;
@@ -48,13 +58,17 @@ impl Cpu {
     }
 }
 
-/// Resident memory of a process in bytes.
+/// Resident memory of a process and its children, in bytes.
 pub(crate) fn resident_bytes(pid: u32) -> Result<u64> {
     let path = format!("/proc/{pid}/status");
     let text = fs::read_to_string(&path).with_context(|| format!("could not read {path}"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kibibytes = line.and_then(|line| line.trim().trim_end_matches("kB").trim().parse::<u64>().ok());
-    Ok(kibibytes.with_context(|| format!("{path} has no VmRSS"))? * 1024)
+    let of_children: u64 = children(pid)
+        .iter()
+        .filter_map(|(child, _)| resident_bytes(*child).ok())
+        .sum();
+    Ok(kibibytes.with_context(|| format!("{path} has no VmRSS"))? * 1024 + of_children)
 }
 
 /// Scheduling classes of a process's threads, such as `2 x SCHED_OTHER nice 0, 1 x SCHED_FIFO`.

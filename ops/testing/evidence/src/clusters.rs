@@ -279,15 +279,21 @@ fn processor_seconds(fleet: &Fleet) -> Result<f64> {
 
 fn resident_kib(fleet: &Fleet) -> Result<Vec<f64>> {
     of_processes(fleet, "status", |status| {
-        status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse().ok()
+        // Without the pages of the program, which the processes share.
+        status.split_once("RssAnon:")?.1.split_whitespace().next()?.parse().ok()
     })
 }
 
-/// Reads a number from a file in `/proc` for each process.
+/// Reads a number from a file in `/proc` for each process, and adds those of its children.
 fn of_processes(fleet: &Fleet, file: &str, read: impl Fn(&str) -> Option<f64>) -> Result<Vec<f64>> {
-    let of_node = |node| {
-        let path = format!("/proc/{}/{file}", fleet.process(node)?.id());
+    let of = |id: u32| {
+        let path = format!("/proc/{id}/{file}");
         read(&fs::read_to_string(&path)?).with_context(|| format!("{path} has an unknown format"))
+    };
+    let of_node = |node| {
+        let id = fleet.process(node)?.id();
+        let children = tenure_devcluster::children(id).into_iter();
+        Ok(of(id)? + children.filter_map(|(child, _)| of(child).ok()).sum::<f64>())
     };
     fleet.nodes().into_iter().map(of_node).collect()
 }

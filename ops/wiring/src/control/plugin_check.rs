@@ -89,6 +89,8 @@ fn peak_resident_bytes() -> u64 {
 
 /// Limits the resources of this process. The limits cannot be raised again.
 fn limit_resources(arguments: &Arguments) -> io::Result<()> {
+    // The name for `top` would be `exe`.
+    let _ = std::fs::write("/proc/self/comm", "tenure-compiler");
     set_parent_process_death_signal(Some(Signal::KILL))?;
     confine(&[
         (Resource::Fsize, 0),

@@ -8,15 +8,13 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use anyhow::Context;
-use minidumper_child::ClientHandle;
 use serde::Deserialize;
 use tenure_log_node::ZONE_BYTES_MAX;
 use tenure_program::failure::{Failure, OrHint};
 use tenure_program::version::VERSION;
-use tenure_server::{Control, CrashFile, DesiredFile, Introduction, Modules};
+use tenure_server::{Control, DesiredFile, Introduction, Modules};
 use tenure_types::{Address, Host, NodeId};
 
-use crate::data::fault_handler;
 use crate::memory;
 use crate::ports::PortsText;
 use crate::private_folder::close_to_others;
@@ -125,24 +123,12 @@ impl ControlPlane {
         modules.or_hint(CHECK_DATA_DIR)
     }
 
-    /// Reads what the control plane assigned to this node before, and the node's crashes. Further ones are recorded while the handle exists.
-    pub(super) fn open(
-        &self,
-        node: NodeId,
-        data_dir: &Path,
-        metrics: Option<SocketAddr>,
-    ) -> Result<(Control, ClientHandle), Failure> {
+    /// Reads what the control plane assigned to this node before.
+    pub(super) fn open(&self, node: NodeId, data_dir: &Path, metrics: Option<SocketAddr>) -> Result<Control, Failure> {
         close_to_others(data_dir)?;
         let desired = DesiredFile::open(data_dir).context("could not open the stored desired state");
         let desired = desired.or_hint(CHECK_DATA_DIR)?;
-        let crashes = || {
-            let file = CrashFile::open(data_dir);
-            file.context("could not open the file of crashes")
-                .or_hint(CHECK_DATA_DIR)
-        };
-        let handler = fault_handler::install(crashes()?).context("could not install the handler of faults");
-        let handler = handler.or_hint("check the limits for processes and open files of this machine")?;
-        let (crashes, modules) = (crashes()?, Self::modules(data_dir)?);
+        let modules = Self::modules(data_dir)?;
         let introduction = Introduction {
             node,
             process: rand::random(),
@@ -153,11 +139,7 @@ impl ControlPlane {
             memory_bytes: self.memory_bytes,
             metrics,
         };
-        let control = Control::new(introduction, desired).with_modules(modules);
-        let control = control
-            .with_crashes(crashes)
-            .context("could not read the file of crashes");
-        Ok((control.or_hint(CHECK_DATA_DIR)?, handler))
+        Ok(Control::new(introduction, desired).with_modules(modules))
     }
 }
 

@@ -18,7 +18,7 @@ const BOUND: Duration = Duration::from_secs(20);
 
 fn state(token: Option<&str>) -> Arc<HandlerState> {
     let registry = Registry::new();
-    register_process_metrics(&registry, "log", "log-1").unwrap();
+    register_process_metrics(&registry, "log", "log-1", &Children::default()).unwrap();
     Arc::new(HandlerState {
         registry,
         measure: OnceLock::new(),
@@ -86,6 +86,7 @@ async fn an_unknown_path_is_404_and_nothing_can_be_changed() {
 async fn it_is_ready_while_the_process_serves_and_healthy_all_the_time() {
     let port = MetricsPort {
         state: state(None),
+        children: Children::default(),
         serving: None,
     };
     let state = Arc::clone(&port.state);

@@ -1,12 +1,14 @@
-//! Processor time of this process by thread name. The busiest thread limits the speed of a process.
+//! Processor time of this process by thread name, and of its children by their kind. The busiest thread limits the speed of a process.
 //! Counters never decrease, even if threads end. Each scrape reads `/proc/self/task`, and nothing runs between scrapes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{Counter, LabelPair, Metric, MetricFamily, MetricType};
+
+use crate::children::{Children, Watched};
 
 const NAME: &str = "tenure_thread_cpu_seconds_total";
 const HELP: &str = "Processor time of all threads with the same name.";
@@ -22,6 +24,7 @@ const SYSTEM_TICKS: usize = 12;
 /// Collector for the processor time of threads.
 pub(super) struct Threads {
     description: Desc,
+    children: Children,
     last_scrape: Mutex<LastScrape>,
 }
 
@@ -41,10 +44,11 @@ struct Thread {
 
 impl Threads {
     /// Creates a collector for the threads of this process.
-    pub(super) fn new() -> Result<Self, prometheus::Error> {
+    pub(super) fn new(children: Children) -> Result<Self, prometheus::Error> {
         let labels = vec![LABEL.to_owned()];
         Ok(Self {
             description: Desc::new(NAME.to_owned(), HELP.to_owned(), labels, HashMap::new())?,
+            children,
             last_scrape: Mutex::default(),
         })
     }
@@ -57,16 +61,19 @@ impl Collector for Threads {
 
     fn collect(&self) -> Vec<MetricFamily> {
         let mut last_scrape = self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner);
-        let metrics = last_scrape.update(read_threads()).into_iter().map(|(name, ticks)| {
-            let mut label = LabelPair::default();
-            label.set_name(LABEL.to_owned());
-            label.set_value(name);
-            let mut counter = Counter::default();
-            counter.set_value(ticks as f64 / TICKS_PER_SECOND);
-            let mut metric = Metric::from_label(vec![label]);
-            metric.set_counter(counter);
-            metric
-        });
+        let metrics = last_scrape
+            .update(read_threads(&self.children))
+            .into_iter()
+            .map(|(name, ticks)| {
+                let mut label = LabelPair::default();
+                label.set_name(LABEL.to_owned());
+                label.set_value(name);
+                let mut counter = Counter::default();
+                counter.set_value(ticks as f64 / TICKS_PER_SECOND);
+                let mut metric = Metric::from_label(vec![label]);
+                metric.set_counter(counter);
+                metric
+            });
         let mut family = MetricFamily::default();
         family.set_name(NAME.to_owned());
         family.set_help(HELP.to_owned());
@@ -98,7 +105,7 @@ impl LastScrape {
 }
 
 /// Returns all threads by id, or none if the system does not provide them.
-fn read_threads() -> BTreeMap<String, Thread> {
+fn read_threads(children: &Children) -> BTreeMap<String, Thread> {
     let Ok(tasks) = fs::read_dir("/proc/self/task") else {
         return BTreeMap::new();
     };
@@ -108,7 +115,13 @@ fn read_threads() -> BTreeMap<String, Thread> {
         let stat = fs::read_to_string(task.path().join("stat")).ok()?;
         Some((task.file_name().into_string().ok()?, parse(&stat)?))
     };
-    tasks.filter_map(thread).collect()
+    let child = |child: Arc<Watched>| {
+        let ticks = parse(&fs::read_to_string(format!("/proc/{}/stat", child.id)).ok()?)?.ticks;
+        let name = child.label.to_owned();
+        Some((child.id.to_string(), Thread { name, ticks }))
+    };
+    let children = children.list().into_iter().filter_map(child);
+    tasks.filter_map(thread).chain(children).collect()
 }
 
 /// Parses a stat file. The name is in parentheses, and can contain parentheses itself.
@@ -155,6 +168,6 @@ mod tests {
         let stat = format!("77 (a) (b) {fields}");
         assert_eq!(parse(&stat), Some(thread("a) (b", 42)));
         assert_eq!(parse("77 (a) S 1"), None);
-        assert!(!read_threads().is_empty());
+        assert!(!read_threads(&Children::default()).is_empty());
     }
 }

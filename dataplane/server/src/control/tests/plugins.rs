@@ -90,6 +90,7 @@ async fn a_plugin_is_fetched_once_and_served_from_the_disk_after_a_restart() {
         control.ready(&node).await;
         let mut peer = connect(&wanted).await;
         peer.ask("T.PUT k v", "+OK\r\n").await;
+        node.tenants.measure().await;
         let [report] = &node.plugins()[..] else {
             panic!("{:?}", node.plugins());
         };

@@ -81,7 +81,7 @@ impl Nodes {
         gateway.routes[0].any_replica = self.layout.resharding.is_some();
         apply_all(&self.nodes[at], vec![self.layout.clone()], &gateway).await;
         // Workers take their orders in sequence.
-        let is_silent = |worker: &tenure_tenant::messages::MeasuredWorker| worker.replicas.is_none();
+        let is_silent = |tenant: &crate::tenants::MeasuredTenant| tenant.workers.iter().any(Option::is_none);
         while self.nodes[at].tenants.measure().await.iter().any(is_silent) {}
     }
 

@@ -9,13 +9,7 @@ use crate::layout::Scope;
 /// Waits until the node runs no tenant, and its replicas have served before.
 pub(super) async fn until_dormant(node: &DataNode) {
     reported(node, |all| all.iter().all(|one| one.epoch > Epoch::NONE)).await;
-    let is_dormant = async {
-        let mut ticks = tokio::time::interval(Duration::from_millis(5));
-        while !node.tenants.links().is_empty() {
-            ticks.tick().await;
-        }
-    };
-    tokio::time::timeout(SOON, is_dormant).await.unwrap();
+    until(async || node.tenants.links().is_empty()).await;
 }
 
 /// Returns two standalone clusters with TLS whose replicas share one port on each of two nodes, and the certificate to trust.

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use rustix::process::getpriority_process;
 use tenure_scripts::{CompileError, CompileInProcess, Compiler};
 use tenure_tenant::testing::{STUCK_AFTER, eval};
 
@@ -13,14 +12,13 @@ use super::*;
 #[derive(Debug, Default)]
 struct Spinning {
     is_released: AtomicBool,
-    /// Nice value of the thread that called it last.
-    nice: watch::Sender<Option<i32>>,
+    was_called: watch::Sender<bool>,
 }
 
 impl Compiler for Spinning {
     fn compile(&self, code: &[u8], deadline: Instant) -> Result<Vec<u8>, CompileError> {
         loop {
-            self.nice.send_replace(getpriority_process(None).ok());
+            self.was_called.send_replace(true);
             if self.is_released.load(Ordering::Relaxed) {
                 return CompileInProcess.compile(code, deadline);
             }
@@ -29,18 +27,18 @@ impl Compiler for Spinning {
 }
 
 impl Spinning {
-    async fn until_nice(&self, is_so: impl Fn(i32) -> bool) {
-        let mut nice = self.nice.subscribe();
-        let waiting = nice.wait_for(|nice| nice.is_some_and(&is_so));
+    async fn until_called(&self) {
+        let mut was_called = self.was_called.subscribe();
+        let waiting = was_called.wait_for(|was_called| *was_called);
         tokio::time::timeout(SOON, waiting).await.unwrap().unwrap();
     }
 }
 
 /// Starts a node with a cluster that has the key `k`, and whose thread is busy.
-async fn busy(world: &World, red: &ClusterLayout, demote_after: Duration) -> (DataNode, Arc<Spinning>) {
+async fn busy(world: &World, red: &ClusterLayout, end_after: Duration) -> (DataNode, Arc<Spinning>) {
     let (log, compiler) = (world.log.clone(), Arc::<Spinning>::default());
     let options = DataNodeOptions {
-        demote_after,
+        end_after,
         ..DataNodeOptions::new(NODE, 1)
     };
     let node = world
@@ -50,7 +48,7 @@ async fn busy(world: &World, red: &ClusterLayout, demote_after: Duration) -> (Da
     let mut peer = connect(address(red)).await;
     peer.ask("SET k v", "+OK\r\n").await;
     peer.send(eval("return 1")).await;
-    compiler.until_nice(|_| true).await;
+    compiler.until_called().await;
     (node, compiler)
 }
 
@@ -114,7 +112,7 @@ async fn the_gateway_can_end_a_connection_that_it_has_handed_to_a_stuck_thread()
     gateway::apply_all(&node, vec![red.clone()], &gateway).await;
     let mut peer = connect(address).await;
     peer.send(eval("return 1")).await;
-    compiler.until_nice(|_| true).await;
+    compiler.until_called().await;
     assert_eq!(apply(&node, vec![red]).await, []);
     peer.expect_end().await;
     compiler.is_released.store(true, Ordering::Relaxed);
@@ -128,7 +126,10 @@ async fn a_tenant_gets_no_further_thread_by_deleting_its_cluster_and_creating_an
     assert_eq!(apply(&node, Vec::new()).await, []);
     assert_eq!(apply(&node, vec![again.clone()]).await, []);
     let workers = node.tenants.measure().await;
-    assert!(matches!(&workers[..], [busy] if busy.replicas.is_none()), "{workers:?}");
+    assert!(
+        matches!(&workers[..], [busy] if matches!(busy.workers[..], [None])),
+        "{workers:?}"
+    );
     compiler.is_released.store(true, Ordering::Relaxed);
     ready(&node).await;
     connect(address(&again)).await.ask("SET k v", "+OK\r\n").await;
@@ -136,18 +137,26 @@ async fn a_tenant_gets_no_further_thread_by_deleting_its_cluster_and_creating_an
 }
 
 #[tokio::test]
-async fn a_stuck_thread_gets_the_lowest_priority_and_is_replaced_when_it_answers() {
-    let (world, red, normal) = (World::new(), named("red", 1), getpriority_process(None).unwrap());
-    let (node, compiler) = busy(&world, &red, Duration::ZERO).await;
+async fn a_tenant_that_stays_stuck_is_started_again() {
+    let (world, red) = (World::new(), named("red", 1));
+    let (node, compiler) = busy(&world, &red, Duration::from_millis(1)).await;
     let incarnation = node.report()[0].incarnation;
-    after_some_time(&world, &node, has_trouble).await;
-    compiler.until_nice(|nice| nice == 19).await;
-    compiler.is_released.store(true, Ordering::Relaxed);
     let serves = |report: &ReplicaReport| report.standing == Standing::Primary && report.incarnation != incarnation;
     after_some_time(&world, &node, |reports| reports.iter().any(serves)).await;
-    let mut peer = connect(address(&red)).await;
-    peer.send(eval("return redis.call('get', 'k')")).await;
-    peer.expect("$1\r\nv\r\n").await;
-    assert_eq!(*compiler.nice.borrow(), Some(normal));
+    connect(address(&red)).await.ask("GET k", "$1\r\nv\r\n").await;
+    assert_eq!(node.tenants.restarts()[0].counts, [0, 1, 0]);
+    compiler.is_released.store(true, Ordering::Relaxed);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_tenant_that_does_not_let_go_of_a_deleted_cluster_is_ended() {
+    let (world, red) = (World::new(), named("red", 1));
+    let (node, compiler) = busy(&world, &red, Duration::from_millis(1)).await;
+    // The clock stands still, so the thread doesn't count as stuck.
+    assert_eq!(apply(&node, Vec::new()).await, []);
+    until(async || node.tenants.links().is_empty()).await;
+    assert_eq!((node.report(), node.tenants.restarts()[0].counts), (vec![], [0, 1, 0]));
+    compiler.is_released.store(true, Ordering::Relaxed);
     node.stop().await;
 }

@@ -113,14 +113,13 @@ async fn an_offer_to_a_replica_that_has_just_become_dormant_starts_it_again() {
         inventory.replicas[&stream].entrance.running(),
     );
     drop(peer);
-    tokio::time::timeout(SOON, running.unwrap().ended)
-        .await
-        .unwrap()
-        .unwrap();
+    let ending = tokio::time::timeout(SOON, running.unwrap().ended).await;
+    assert_eq!(ending, Ok(crate::tenants::Ending::Unused));
     let (header, addresses) = (None, Forwarded::new(address(&cluster), address(&cluster)));
     let mut offer = pin!(entrances.offer(Offer {
         stream,
         header,
+        sender: None,
         addresses
     }));
     assert!(futures::poll!(&mut offer).is_pending());
@@ -144,6 +143,7 @@ async fn a_tenant_has_the_facts_of_the_node_from_its_start_and_only_its_own_load
     for peer in &mut peers {
         peer.ask("WAITAOF 0 0 0", "*2\r\n:1\r\n:2\r\n").await;
     }
+    node.tenants.measure().await;
     let loads = node.tenants.loads();
     assert_eq!(
         Vec::from_iter(loads.iter().map(|load| (load.tenant, load.connections))),

@@ -1,7 +1,5 @@
 //! Removal of a replica from a worker. The clock of the node stands still. In tests without sockets the time of tokio is paused.
 
-use std::net::Ipv4Addr;
-
 use tenure_log::{Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_ownership::Standing;
 use tenure_types::{NodeId, TenantId};
@@ -9,12 +7,12 @@ use tokio::net::TcpStream;
 use tokio::task::LocalSet;
 use tokio::time::{sleep, timeout};
 
-use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
 
 use super::*;
-use crate::messages::{ReplicaReport, Unused};
-use crate::testing::{FaultyLog, Peer, cluster, observe_for_tests, process};
+use crate::messages::{Answer, ReplicaReport, Unused, reply};
+use crate::node::Node;
+use crate::testing::{FaultyLog, Peer, cluster, observe_for_tests, open_port, process};
 use crate::worker::Worker;
 
 const TENANT: TenantId = TenantId::new(1);
@@ -154,14 +152,18 @@ fn shared() -> (Arc<Shared>, Reports) {
         if let Notice::Reports { reports, .. } = notice {
             *newest.lock().unwrap() = reports;
         } else if let Notice::TakeRoom(_, reply) = notice {
-            let _ = reply.send(true);
+            reply.send(true);
         }
     };
-    (Shared::new(TENANT, process(), Arc::new(notices)), reported)
+    (Shared::new(TENANT, process(), Node::new(Arc::new(notices))), reported)
 }
 
 fn hosting(shared: &Arc<Shared>) -> Hosting {
-    Hosting::new(Arc::clone(shared), Watched::new("demo", &shared.process.heaps))
+    Hosting::new(
+        Arc::clone(shared),
+        Arc::default(),
+        Arc::clone(&shared.process.logs[0].log),
+    )
 }
 
 fn config(layout: ClusterLayout) -> Arc<ClusterConfig> {
@@ -170,17 +172,14 @@ fn config(layout: ClusterLayout) -> Arc<ClusterConfig> {
 }
 
 /// Returns a replica, and its end.
-fn hosted(hosting: &Hosting) -> (ToHost, oneshot::Receiver<Unused>) {
-    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    listener.set_nonblocking(true).unwrap();
-    let (orders, watched, (ended, has_ended)) = (mpsc::channel(1).0, Arc::clone(&hosting.watched), oneshot::channel());
+fn hosted(hosting: &Hosting) -> (ToHost, Answer<Unused>) {
+    let (orders, pulse, (ended, has_ended)) = (mpsc::unbounded_channel().0, Arc::clone(&hosting.pulse), reply());
     let replica = ToHost {
         config: config(cluster()),
         shard: cluster().shards.remove(0),
-        listener: Some(Arc::new(listener)),
         entrance: None,
         is_resting: false,
-        hosted: Hosted::new(Arc::new(Worker { orders, watched }), ended),
+        hosted: Hosted::new(Arc::new(Worker { orders, pulse }), ended),
     };
     (replica, has_ended)
 }
@@ -206,7 +205,7 @@ async fn a_replica_that_is_restarted_after_a_panic_has_another_incarnation() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_replica_that_waits_for_a_file_descriptor_gets_updates_and_survives_a_panic() {
+async fn a_replica_that_waits_for_its_start_gets_updates_and_survives_a_panic() {
     let mut hosting = hosting(&shared().0);
     hosting.waiting.push(hosted(&hosting).0);
     let mut layout = cluster();
@@ -222,13 +221,11 @@ async fn the_removal_of_a_replica_is_reported_when_it_is_complete() {
     let (shared, reports) = shared();
     let mut hosting = hosting(&shared);
     let (hosted, mut removed) = hosted(&hosting);
-    let (address, stream) = (
-        hosted.listener.as_ref().unwrap().local_addr().unwrap(),
-        hosted.shard.stream,
-    );
+    let stream = hosted.shard.stream;
+    let address = open_port(shared.entrances.clone(), stream, Arc::clone(&shared.node));
     hosting.host(hosted);
     tokio::task::spawn_local(observe_for_tests(
-        Arc::clone(&shared.process.log),
+        Arc::clone(&shared.process.logs[0].log),
         Rc::clone(hosting.replicas()),
         MOMENT,
     ));
@@ -240,9 +237,9 @@ async fn the_removal_of_a_replica_is_reported_when_it_is_complete() {
     peer.ask("SET k v", "+OK\r\n").await;
     assert_eq!(replica.report().keys, 1);
     hosting.remove(stream);
-    assert_eq!(removed.try_recv(), Err(TryRecvError::Empty));
+    assert_eq!((&mut removed).now_or_never(), None);
     hosting.next_ended().await.unwrap();
-    assert_eq!(removed.try_recv(), Err(TryRecvError::Closed));
+    assert_eq!(removed.now_or_never(), Some(None));
     assert_eq!(replica.report().keys, 0, "its data is freed in the background");
     assert!(reports.lock().unwrap().is_empty() && hosting.clusters.is_empty());
     peer.expect_end().await;

@@ -174,6 +174,12 @@ impl Dev {
     }
 }
 
+/// Returns the ids of the children of a process that have this name, such as `tenure-tenant`.
+pub(crate) fn children(parent: u32, name: &str) -> Vec<u32> {
+    let all = tenure_devcluster::children(parent).into_iter();
+    all.filter_map(|(id, own)| (own == name).then_some(id)).collect()
+}
+
 /// Whether a process is running. A zombie is not.
 pub(crate) fn is_alive(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();

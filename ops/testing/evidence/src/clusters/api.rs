@@ -17,7 +17,7 @@ use super::PARALLEL;
 use super::load::KEY;
 use crate::platform::TIMEOUT;
 
-pub(super) const CLUSTERS_OF_TENANT: u32 = 100;
+pub(super) const CLUSTERS_OF_TENANT: u32 = 5;
 const MEMORY_BYTES: u64 = 16 << 20;
 const SLEEP_AFTER_SECONDS: u64 = 5;
 const PASSWORD: &str = "password-of-all-clusters";

@@ -1,0 +1,313 @@
+//! A tenant's process that was taken over. The test holds its sockets, beside a neighbour that runs as usual.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::process::ExitStatus;
+use std::sync::Mutex;
+
+use tenure_channel::{Sender, Trust};
+use tenure_log::{Append, Create, Draft, Fence, Nomination, Release, Renew};
+use tenure_tenant::messages::{Amounts, LogCall, Notice, Order, PluginId, Protobuf, Reply, Tick, reply};
+use tenure_tenant::testing::plugins::FakePlugin;
+use tenure_types::{Incarnation, LeaseLength, Lsn, Owner};
+use tenure_wire::control_v1::UserChange;
+use tokio::sync::{mpsc, oneshot};
+
+use super::*;
+use crate::{Child, Program};
+
+const LEASE: LeaseLength = LeaseLength::from_millis(300).unwrap();
+
+/// Launcher that gives the first socket to the test.
+struct Impostor(Mutex<Option<oneshot::Sender<UnixStream>>>, InProcess);
+
+struct Nobody;
+
+impl Launcher for Impostor {
+    fn launch(&self, program: Program, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
+        match self.0.lock().unwrap().take() {
+            Some(test) => Ok(test.send(socket).map(|()| Arc::new(Nobody)).unwrap()),
+            None => self.1.launch(program, socket),
+        }
+    }
+}
+
+impl Child for Nobody {
+    fn memory_bytes(&self) -> u64 {
+        0
+    }
+
+    fn end(&self) -> io::Result<ExitStatus> {
+        Ok(ExitStatus::default())
+    }
+}
+
+/// Node with the hostile tenant red, and its neighbour blue, which has the key `k` and a plugin.
+struct Attack {
+    world: World,
+    node: DataNode,
+    red: ClusterLayout,
+    blue: ClusterLayout,
+    notices: Sender<Notice>,
+    calls: Sender<LogCall>,
+    orders: mpsc::UnboundedReceiver<Order>,
+}
+
+impl Attack {
+    async fn begin() -> Self {
+        let (world, red, mut blue) = (World::new(), of_tenant("red", 1), of_tenant("blue", 2));
+        blue.plugins = vec![FakePlugin::new("t", "1.0.0").layout()];
+        let (test, socket) = oneshot::channel();
+        let launcher = Arc::new(Impostor(Mutex::new(Some(test)), world.threads(compiler())));
+        let options = DataNodeOptions {
+            lease: LEASE,
+            ..DataNodeOptions::new(NODE, 1)
+        };
+        let node = (world.launch(options, world.log.clone(), launcher, vec![red.clone(), blue.clone()])).await;
+        let (notices, mut receiver) = tenure_channel::open(socket.await.unwrap(), Trust::Full);
+        let Ok(Order::Start(mut start)) = receiver.next().await else {
+            panic!("a process gets its start first");
+        };
+        let (calls, mut answers) = tenure_channel::open::<_, ()>(start.logs.remove(0).take().unwrap(), Trust::Full);
+        tokio::spawn(async move { answers.next().await });
+        let (sender, orders) = mpsc::unbounded_channel();
+        tokio::spawn(async move { while receiver.next().await.is_ok_and(|order| sender.send(order).is_ok()) {} });
+        reported(&node, |all| all.iter().any(|one| one.standing == Standing::Primary)).await;
+        connect(address(&blue)).await.ask("SET k v", "+OK\r\n").await;
+        Self {
+            world,
+            node,
+            red,
+            blue,
+            notices,
+            calls,
+            orders,
+        }
+    }
+
+    async fn ask<T>(&self, notice: impl FnOnce(Reply<T>) -> Notice) -> Option<T> {
+        let (reply, answer) = reply();
+        self.notices.send(notice(reply));
+        tokio::time::timeout(SOON, answer).await.unwrap()
+    }
+
+    async fn call<T>(&self, call: impl FnOnce(Reply<T>) -> LogCall) -> Option<T> {
+        let (reply, answer) = reply();
+        self.calls.send(call(reply));
+        tokio::time::timeout(SOON, answer).await.unwrap()
+    }
+
+    /// Waits until the node has taken all notices so far.
+    async fn settle(&self) {
+        self.ask(|reply| Notice::TakeRoom(self.red.shards[0].stream, reply))
+            .await
+            .unwrap();
+    }
+}
+
+fn fence(stream: StreamId, expect_epoch: Epoch, node: NodeId, expect_tail: Option<Lsn>) -> Fence {
+    Fence {
+        stream,
+        expect_epoch,
+        owner: Owner::new(node, Incarnation::new(9).unwrap()),
+        lease: LEASE,
+        nomination: Nomination::BySelf { expect_tail },
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_can_neither_read_nor_change_the_stream_of_a_neighbour() {
+    let attack = Attack::begin().await;
+    let (stream, owned) = (attack.blue.shards[0].stream, attack.world.ownership(&attack.blue).await);
+    let (epoch, incarnation, under_lease) = (owned.epoch, owned.owner.incarnation, true);
+    let before = attack.world.log.describe(vec![stream]).next().await.unwrap();
+    let before = before.outcome.unwrap().unwrap().description;
+    let draft = Draft {
+        epoch,
+        incarnation,
+        written_at: WallTime::from_unix_millis(1),
+        engine_version: ENGINE_VERSION,
+        payload: "forged".into(),
+    };
+    let append = Append {
+        stream,
+        epoch,
+        incarnation,
+        under_lease,
+        prev_lsn: before.tail,
+        records: vec![draft.close(before.tail.unwrap().next().unwrap(), before.chain)],
+    };
+    let (release, renew) = (
+        Release {
+            stream,
+            epoch,
+            incarnation,
+        },
+        Renew {
+            stream,
+            epoch,
+            incarnation,
+            under_lease,
+        },
+    );
+    assert!(attack.call(|reply| LogCall::Append(append, reply)).await.is_none());
+    assert!(attack.call(|reply| LogCall::Release(release, reply)).await.is_none());
+    assert!(attack.call(|reply| LogCall::Renew(renew, reply)).await.is_none());
+    assert!(attack.call(|reply| LogCall::Describe(stream, reply)).await.is_none());
+    let takeover = fence(stream, epoch, NODE, before.tail);
+    assert!(attack.call(|reply| LogCall::Fence(takeover, reply)).await.is_none());
+    assert!(
+        attack
+            .ask(|reply| Notice::Tail(stream, Lsn::FIRST, reply))
+            .await
+            .is_none()
+    );
+    assert!(attack.ask(|reply| Notice::ReadSnapshot(stream, reply)).await.is_none());
+    assert!(attack.ask(|reply| Notice::TakeRoom(stream, reply)).await.is_none());
+    assert_eq!(
+        attack.ask(|reply| Notice::ReadModule(PluginId(0), reply)).await,
+        Some(None)
+    );
+    let change = Protobuf(UserChange {
+        stream: stream.to_bits(),
+        ..UserChange::default()
+    });
+    assert!(attack.ask(|reply| Notice::ChangeUsers(change, reply)).await.is_none());
+    assert_eq!(attack.world.ownership(&attack.blue).await, owned);
+    connect(address(&attack.blue)).await.ask("INCR n", ":1\r\n").await;
+}
+
+#[tokio::test]
+async fn a_tenant_calls_the_log_only_in_its_own_name_and_that_of_its_node() {
+    let attack = Attack::begin().await;
+    let stream = attack.red.shards[0].stream;
+    for (tenant, is_allowed) in [(attack.blue.tenant, false), (attack.red.tenant, true)] {
+        let created = attack.call(|reply| LogCall::Create(Create::new(stream, tenant), reply));
+        assert_eq!(created.await.is_some(), is_allowed);
+    }
+    let own = fence(stream, Epoch::NONE, NODE, None);
+    let after_loss = Fence {
+        nomination: Nomination::AfterLoss,
+        ..own
+    };
+    for (fence, is_allowed) in [
+        (fence(stream, Epoch::NONE, OTHER, None), false),
+        (after_loss, false),
+        (own, true),
+    ] {
+        let fenced = attack.call(|reply| LogCall::Fence(fence, reply));
+        assert_eq!(fenced.await.is_some(), is_allowed, "{fence:?}");
+    }
+    assert!(
+        attack
+            .ask(|reply| Notice::Tail(stream, Lsn::FIRST, reply))
+            .await
+            .is_some()
+    );
+    assert!(attack.ask(|reply| Notice::ReadSnapshot(stream, reply)).await.is_some());
+}
+
+#[tokio::test]
+async fn a_tenant_reports_and_is_billed_only_for_itself() {
+    let attack = Attack::begin().await;
+    let (own, other) = (attack.red.shards[0].stream, attack.blue.shards[0].stream);
+    let broken = |stream| ReplicaReport {
+        standing: Standing::Broken,
+        trouble: Some(Refused::new(
+            ClusterName::of(&attack.blue),
+            Some(other),
+            &io::Error::other("x".repeat(9000)),
+        )),
+        ..ReplicaReport::dormant(stream, Incarnation::new(9).unwrap(), 0)
+    };
+    let huge = Amounts {
+        log_bytes: u64::MAX,
+        ..Amounts::default()
+    };
+    for notice in [
+        Notice::Reports {
+            reports: vec![broken(own), broken(other)],
+            gone: vec![other],
+        },
+        Notice::Dormant(broken(other)),
+        Notice::Stuck([other].into()),
+        Notice::Usage(vec![(other, huge)]),
+        Notice::Watch(BTreeMap::from([(own, true), (other, true)])),
+        Notice::PollWithin(own, Duration::MAX),
+    ] {
+        attack.notices.send(notice);
+    }
+    attack.settle().await;
+    let [red, blue] = &attack.node.report()[..] else {
+        panic!("each replica has a report");
+    };
+    assert_eq!((blue.standing, &blue.trouble), (Standing::Primary, &None));
+    let trouble = red.trouble.as_ref().unwrap();
+    assert_eq!((&*trouble.cluster.name, trouble.stream), ("red", Some(own)));
+    assert!(trouble.reason.len() <= 1000);
+    let usage = attack.node.tenants.collect_usage();
+    assert!(usage.iter().all(|(_, amounts)| amounts.log_bytes < u64::MAX));
+}
+
+#[tokio::test]
+async fn the_node_renews_the_own_leases_of_a_tenant_only_while_it_answers() {
+    let mut attack = Attack::begin().await;
+    let (own, other) = (attack.red.shards[0].stream, attack.blue.shards[0].stream);
+    let renew = |stream| {
+        let renew = Renew {
+            stream,
+            epoch: Epoch::new(1),
+            incarnation: Incarnation::new(9).unwrap(),
+            under_lease: true,
+        };
+        Notice::Renew(vec![(renew, None)])
+    };
+    // Dropping the order to host it would end the replica.
+    let mut others = Vec::new();
+    for (stream, expected) in [(other, 0..=0), (own, 1..=2)] {
+        attack.notices.send(renew(stream));
+        attack.settle().await;
+        let (mut answers, mut ticks) = (Vec::new(), attack.orders.len() + 10);
+        while ticks > 0 {
+            let mut order = attack.orders.recv().await.unwrap();
+            if let Order::Tick(Tick { renewed, .. }) = &mut order {
+                ticks -= 1;
+                answers.append(renewed);
+            }
+            others.push(order);
+        }
+        assert!(expected.contains(&answers.len()), "{answers:?}");
+        assert!(answers.iter().all(|(_, answer)| !answer.renew.under_lease));
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_that_takes_no_change_is_reported_and_delays_no_other_for_long() {
+    let mut attack = Attack::begin().await;
+    attack.red.spec.connections_max += 1;
+    attack.blue.spec.connections_max = 77;
+    let refused = apply(&attack.node, vec![attack.red.clone(), attack.blue.clone()]).await;
+    assert_refused(&refused, "red", None, "busy");
+    let mut neighbour = connect(address(&attack.blue)).await;
+    neighbour.request("CONFIG GET maxclients").await;
+    neighbour.skip_until("77\r\n").await;
+}
+
+#[tokio::test]
+async fn a_tenant_that_sends_nonsense_is_started_again() {
+    let attack = Attack::begin().await;
+    let too_long = Notice::PluginLog(
+        PluginId(0),
+        crate::LogLine {
+            at: WallTime::from_unix_millis(1),
+            level: None,
+            text: "x".repeat(17 << 20),
+        },
+    );
+    attack.notices.send(too_long);
+    reported(&attack.node, |all| {
+        all.iter().filter(|one| one.standing == Standing::Primary).count() == 2
+    })
+    .await;
+    assert_eq!(attack.node.tenants.restarts()[0].counts, [1, 0, 0]);
+}

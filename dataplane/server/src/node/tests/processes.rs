@@ -1,0 +1,189 @@
+//! Starts and ends of the processes of tenants.
+
+use std::io;
+use std::process::ExitStatus;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use super::many::until_dormant;
+use super::sleep::sleepy;
+use super::*;
+use crate::layout::Users;
+use crate::tenants::STRANGERS_MAX;
+use crate::{Child, Program};
+
+/// Launcher that lets a test see, end and inflate the tenants.
+struct Watching {
+    threads: InProcess,
+    is_broken: AtomicBool,
+    children: Mutex<Vec<Arc<Seen>>>,
+    running_max: AtomicU64,
+}
+
+struct Seen {
+    child: Arc<dyn Child>,
+    memory_bytes: AtomicU64,
+    has_ended: AtomicBool,
+}
+
+impl Launcher for Watching {
+    fn launch(&self, program: Program, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
+        if self.is_broken.load(Ordering::SeqCst) {
+            return Err(io::Error::other("no processes left"));
+        }
+        let seen = Arc::new(Seen {
+            child: self.threads.launch(program, socket)?,
+            memory_bytes: AtomicU64::new(0),
+            has_ended: AtomicBool::new(false),
+        });
+        let mut children = self.children.lock().unwrap();
+        children.push(Arc::clone(&seen));
+        let running = children.iter().filter(|child| !child.has_ended.load(Ordering::SeqCst));
+        self.running_max.fetch_max(running.count() as u64, Ordering::SeqCst);
+        Ok(seen)
+    }
+}
+
+impl Child for Seen {
+    fn memory_bytes(&self) -> u64 {
+        self.memory_bytes.load(Ordering::SeqCst)
+    }
+
+    fn end(&self) -> io::Result<ExitStatus> {
+        self.has_ended.store(true, Ordering::SeqCst);
+        self.child.end()
+    }
+}
+
+impl Watching {
+    async fn start(world: &World, options: DataNodeOptions, clusters: &[ClusterLayout]) -> (DataNode, Arc<Self>) {
+        let watching = Arc::new(Self {
+            threads: world.threads(compiler()),
+            is_broken: AtomicBool::default(),
+            children: Mutex::default(),
+            running_max: AtomicU64::default(),
+        });
+        let node = (world.launch(
+            options,
+            world.log.clone(),
+            Arc::clone(&watching) as _,
+            clusters.to_vec(),
+        ))
+        .await;
+        ready(&node).await;
+        (node, watching)
+    }
+
+    fn child(&self, number: usize) -> Arc<Seen> {
+        Arc::clone(&self.children.lock().unwrap()[number])
+    }
+}
+
+/// Lets the lease of an owner that has ended expire, and waits until its shard has the next one.
+async fn next_owner(world: &World, node: &DataNode, cluster: &ClusterLayout) {
+    let stream = cluster.shards[0].stream;
+    let serves =
+        |one: &ReplicaReport| (one.stream, one.standing, one.epoch) == (stream, Standing::Primary, Epoch::new(2));
+    until(async || {
+        world.clock.advance(Duration::from_millis(10));
+        node.report().iter().any(serves)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_tenant_has_one_process_which_starts_again_after_a_crash_and_disturbs_no_other() {
+    let (world, red, blue) = (World::new(), of_tenant("red", 1), of_tenant("blue", 2));
+    let clusters = [red.clone(), blue.clone(), named("also-red", 3)];
+    let (node, launcher) = Watching::start(&world, DataNodeOptions::new(NODE, 1), &clusters).await;
+    assert_eq!(launcher.children.lock().unwrap().len(), 2);
+    let (mut victim, mut neighbour) = (connect(address(&red)).await, connect(address(&blue)).await);
+    victim.ask("SET k red", "+OK\r\n").await;
+    neighbour.ask("SET k blue", "+OK\r\n").await;
+
+    launcher.is_broken.store(true, Ordering::SeqCst);
+    launcher.child(0).end().unwrap();
+    victim.expect_end().await;
+    let says_why = |report: &ReplicaReport| {
+        let reason = report.trouble.as_ref().map(|trouble| &trouble.reason);
+        report.standing == Standing::Loading && reason.is_some_and(|reason| reason.contains("no processes left"))
+    };
+    let reports = reported(&node, |all| all.iter().filter(|one| says_why(one)).count() == 2).await;
+    assert_eq!(reports[1].standing, Standing::Primary);
+
+    launcher.is_broken.store(false, Ordering::SeqCst);
+    next_owner(&world, &node, &red).await;
+    connect(address(&red)).await.ask("GET k", "$3\r\nred\r\n").await;
+    neighbour.ask("GET k", "$4\r\nblue\r\n").await;
+    assert_eq!(world.ownership(&blue).await.epoch, Epoch::new(1));
+    node.stop().await;
+    let children = launcher.children.lock().unwrap();
+    assert!(children.len() == 3 && children.iter().all(|child| child.has_ended.load(Ordering::SeqCst)));
+}
+
+#[tokio::test]
+async fn a_node_that_lacks_memory_ends_only_the_tenant_that_is_furthest_beyond_its_reservation() {
+    let (world, mut clusters) = (
+        World::new(),
+        [of_tenant("red", 1), of_tenant("blue", 2), of_tenant("green", 3)],
+    );
+    for (cluster, memory_bytes) in clusters.iter_mut().zip([8 << 20, 1 << 30, 8 << 20]) {
+        cluster.spec.memory_bytes = memory_bytes;
+    }
+    let options = DataNodeOptions {
+        tenants_memory_bytes_max: 600 << 20,
+        ..DataNodeOptions::new(NODE, 1)
+    };
+    let (node, launcher) = Watching::start(&world, options, &clusters).await;
+    let mut wasteful = connect(address(&clusters[0])).await;
+    wasteful.ask("SET last v", "+OK\r\n").await;
+    for (number, mib) in [(0, 100), (2, 50), (1, 500)] {
+        launcher.child(number).memory_bytes.store(mib << 20, Ordering::SeqCst);
+    }
+    wasteful.expect_end().await;
+    next_owner(&world, &node, &clusters[0]).await;
+    connect(address(&clusters[0]))
+        .await
+        .ask("GET last", "$1\r\nv\r\n")
+        .await;
+    let restarts = node.tenants.restarts();
+    let restarts = Vec::from_iter(restarts.iter().map(|one| (&*one.tenant_name, one.counts)));
+    assert_eq!(restarts, [("red", [0, 0, 1])]);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn strangers_start_a_bounded_number_of_processes_and_keep_no_client_from_another_address_out() {
+    let (world, count) = (World::new(), u32::try_from(STRANGERS_MAX).unwrap() + 8);
+    let locked = |number| ClusterLayout {
+        users: Users::of_default(Some(<sha2::Sha256 as sha2::Digest>::digest("secret").into())),
+        ..sleepy(of_tenant(&format!("t{number}"), number))
+    };
+    let clusters = Vec::from_iter((1..=count).map(locked));
+    let (node, launcher) = Watching::start(&world, DataNodeOptions::new(NODE, 1), &clusters).await;
+    until_dormant(&node).await;
+    until(async || (launcher.children.lock().unwrap().iter()).all(|child| child.has_ended.load(Ordering::SeqCst)))
+        .await;
+    launcher.running_max.store(0, Ordering::SeqCst);
+
+    let mut strangers = Vec::new();
+    for cluster in &clusters[1..] {
+        let mut stranger = connect(address(cluster)).await;
+        stranger.request("PING").await;
+        if strangers.len() < STRANGERS_MAX {
+            stranger.expect("-NOAUTH").await;
+        }
+        strangers.push(stranger);
+    }
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+    let mut client = Peer(socket.connect(address(&clusters[0])).await.unwrap());
+    client.ask("AUTH secret", "+OK\r\n").await;
+    strangers.last_mut().unwrap().expect("-NOAUTH").await;
+    client.ask("SET k v", "+OK\r\n").await;
+    assert!(launcher.running_max.load(Ordering::SeqCst) <= STRANGERS_MAX as u64 + 1);
+    assert!(node.tenants.restarts().is_empty(), "an eviction is no failure");
+    drop((strangers, client));
+    until_dormant(&node).await;
+    node.stop().await;
+}

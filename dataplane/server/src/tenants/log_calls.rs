@@ -1,0 +1,109 @@
+//! Calls of a tenant to the log, which the node makes with its own client.
+//! Guarantees that they are about the tenant's own streams and in the name of this node, and that its appends keep their order. Runs on the
+//! thread of that client, so a write passes no further thread.
+
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use serde::Serialize;
+use tenure_channel::{Closed, Trust};
+use tenure_log::{APPEND_PAYLOAD_BYTES_MAX, Nomination, Tailing, Unknown};
+use tenure_tenant::messages::{LogCall, Reply, Tailed};
+
+use super::inbox::Inbox;
+
+/// Limits of a tenant on a channel for calls. The records of an append have less than 1 MiB besides their payloads.
+const TRUST: Trust = Trust::None {
+    frame_bytes_max: APPEND_PAYLOAD_BYTES_MAX + (1 << 20),
+};
+
+/// Maximum number of calls of a worker in flight, other than appends, which the client limits by tenant. More are answered as `Busy`.
+const OTHER_CALLS_MAX: usize = 512;
+
+/// Call in flight, which ends with its answer.
+type Pending = BoxFuture<'static, ()>;
+
+/// Makes the calls of one worker until its channel ends.
+pub(super) async fn serve(inbox: Arc<Inbox>, socket: UnixStream) -> Closed {
+    let (_, mut calls) = tenure_channel::open::<(), LogCall>(socket, TRUST);
+    let (mut appends, mut others) = (FuturesUnordered::new(), FuturesUnordered::new());
+    loop {
+        tokio::select! {
+            biased;
+            Some(()) = appends.next(), if !appends.is_empty() => {}
+            Some(()) = others.next(), if !others.is_empty() => {}
+            call = calls.next() => match call {
+                Ok(call @ LogCall::Append(..)) => appends.extend(begin(&inbox, call, true)),
+                Ok(call) => others.extend(begin(&inbox, call, others.len() < OTHER_CALLS_MAX)),
+                Err(closed) => return closed,
+            },
+        }
+    }
+}
+
+/// Submits a call, or answers that the log is busy if there is no room for it. Drops one that the tenant may not make.
+fn begin(inbox: &Inbox, call: LogCall, has_room: bool) -> Option<Pending> {
+    fn answer<T, E, F>(
+        is_allowed: bool,
+        has_room: bool,
+        reply: Reply<Result<T, E>>,
+        call: impl FnOnce() -> F,
+    ) -> Option<Pending>
+    where
+        F: Future<Output = Result<T, E>> + Send + 'static,
+        T: Serialize + Send + 'static,
+        E: Serialize + From<Unknown> + Send + 'static,
+    {
+        if is_allowed && !has_room {
+            reply.send(Err(Unknown::Busy.into()));
+            return None;
+        }
+        is_allowed.then(|| call().map(|outcome| reply.send(outcome)).boxed())
+    }
+    let (log, settings, tenant) = (&inbox.process.log, &inbox.process.settings, inbox.tenant);
+    match call {
+        LogCall::Append(append, reply) => {
+            let is_allowed = inbox.may_change(append.stream) && append.check().is_ok();
+            answer(is_allowed, has_room, reply, || log.append_for(tenant, append))
+        }
+        LogCall::Create(create, reply) => {
+            let is_allowed = inbox.may_change(create.stream) && create.tenant == tenant;
+            answer(is_allowed, has_room, reply, || log.create(create))
+        }
+        LogCall::Fence(fence, reply) => {
+            let is_own = matches!(fence.nomination, Nomination::BySelf { .. }) && fence.owner.node == settings.node;
+            answer(is_own && inbox.may_change(fence.stream), has_room, reply, || {
+                log.fence(fence)
+            })
+        }
+        LogCall::Renew(renew, reply) => answer(inbox.may_change(renew.stream), has_room, reply, || {
+            let answer = log.renew(vec![renew]).into_future();
+            answer.map(|(answer, _)| answer.map_or(Err(Unknown::Disconnected.into()), |answer| answer.outcome))
+        }),
+        LogCall::Release(release, reply) => answer(inbox.may_change(release.stream), has_room, reply, || {
+            log.release(release)
+        }),
+        LogCall::Describe(stream, reply) => answer(inbox.may_read(stream), has_room, reply, || {
+            let answer = log.describe(vec![stream]).into_future();
+            answer.map(|(answer, _)| answer.map_or(Err(Unknown::Disconnected), |answer| answer.outcome))
+        }),
+    }
+}
+
+/// Sends batches until the tenant closes the socket. Takes the next one only when the socket has taken the one before.
+pub(super) async fn send_tail(mut tail: Tailing, socket: UnixStream) {
+    let (batches, mut nothing) = tenure_channel::open::<Tailed, ()>(socket, Trust::None { frame_bytes_max: 0 });
+    let sending = async {
+        while let Some(batch) = tail.next().await {
+            batches.send(batch);
+            batches.flushed().await;
+        }
+    };
+    tokio::select! {
+        () = sending => {}
+        _ = nothing.next() => {}
+    }
+}

@@ -1,0 +1,242 @@
+//! Life of a tenant's process: starts it, takes its notices, and ends it.
+//! Guarantees that its replicas count as ended only when the process is gone, with its sockets and its memory. So no stream has two
+//! replicas on a node, and no reservation is used twice.
+//!
+//! ```text
+//!   started ──▶ runs ──unneeded, evicted, or failed──▶ killed ──gone──▶ its replicas have ended
+//!      ▲                                                                       │ failed
+//!      └────────────────────────────pause that grows───────────────────────────┘
+//! ```
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::io;
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tenure_channel::{Closed, Receiver, Sender, Trust};
+use tenure_tenant::error_chain;
+use tenure_tenant::messages::{Notice, Order, Start};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tracing::{debug, error};
+
+use super::inbox::Inbox;
+use super::{Link, Probation, Tenants, Undelivered, log_calls};
+use crate::layout::ClusterLayout;
+use crate::process::{self, Program};
+use crate::task::Task;
+
+/// Limits of a tenant on its channel for notices. The measurements of a replica have a few KiB.
+const TRUST: Trust = Trust::None {
+    frame_bytes_max: 16 << 20,
+};
+
+/// Pause before a process that has failed starts again. Doubles with each further failure.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// Time without a failure after which the pause is the shortest again, and the failures are forgotten.
+const FORGET_AFTER: Duration = Duration::from_secs(900);
+
+/// Reason why a process ends.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum End {
+    /// It has no replica left.
+    Unneeded,
+    /// Only strangers have used it, and others wait.
+    Evicted,
+    Failed(Failure),
+}
+
+/// Reason why a process has to start again.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error("it has crashed: {0}")]
+    Crashed(String),
+    #[error("it did not answer for a minute")]
+    Stuck,
+    #[error("it did not let go of a replica that was removed")]
+    Unremoved,
+    #[error("the node lacked memory, and it held {} MiB more than is reserved for it", excess_bytes >> 20)]
+    Memory { excess_bytes: u64 },
+}
+
+/// Recent failures of a tenant's processes.
+#[derive(Debug, Clone)]
+pub(crate) struct Restarts {
+    pub(crate) tenant_name: String,
+    /// Number of failures for each of [`Failure::KINDS`].
+    pub(crate) counts: [u64; 3],
+    last: Failure,
+    failed_at: Instant,
+    pause: Duration,
+}
+
+impl Failure {
+    /// Values of the label `reason`.
+    pub(crate) const KINDS: [&str; 3] = ["crashed", "stuck", "memory"];
+
+    const fn kind(&self) -> usize {
+        match self {
+            Self::Crashed(_) => 0,
+            Self::Stuck | Self::Unremoved => 1,
+            Self::Memory { .. } => 2,
+        }
+    }
+}
+
+impl Restarts {
+    fn after(before: Option<Self>, tenant_name: &str, last: Failure) -> Self {
+        let before = before.filter(Self::is_recent);
+        let (mut counts, pause) = before.map_or(([0; 3], PAUSE_MIN), |before| (before.counts, before.pause * 2));
+        counts[last.kind()] += 1;
+        Self {
+            tenant_name: tenant_name.to_owned(),
+            counts,
+            last,
+            failed_at: Instant::now(),
+            pause: pause.min(PAUSE_MAX),
+        }
+    }
+
+    pub(super) fn is_recent(&self) -> bool {
+        self.failed_at.elapsed() < FORGET_AFTER
+    }
+
+    /// Fails until the pause is over.
+    pub(super) fn check_pause(&self) -> Result<(), Undelivered> {
+        match self.failed_at.elapsed() < self.pause {
+            true => Err(Undelivered::Restarting(self.last.clone())),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Task that owns a process.
+struct Supervisor {
+    tenants: Weak<Tenants>,
+    inbox: Arc<Inbox>,
+    /// Dropping this ends all replies, and so the replicas.
+    notices: Receiver<Notice>,
+    _alive: mpsc::Sender<Infallible>,
+}
+
+/// Starts a process for the tenant of a cluster. Orders wait in its socket until it runs.
+pub(super) fn start(
+    tenants: &Arc<Tenants>,
+    of: &ClusterLayout,
+    probation: Option<Probation>,
+    alive: mpsc::Sender<Infallible>,
+) -> io::Result<Arc<Link>> {
+    let (process, (own, theirs)) = (&tenants.process, UnixStream::pair()?);
+    let pairs = (0..process.settings.workers.get()).map(|_| UnixStream::pair());
+    let (own_logs, logs): (Vec<_>, Vec<_>) = pairs.collect::<io::Result<_>>()?;
+    let (orders, notices) = tenure_channel::open(own, TRUST);
+    orders.send(Order::Start(Box::new(Start {
+        tenant: of.tenant,
+        settings: process.settings.clone(),
+        seed: process.seeds.split(),
+        jumps: process.clock.jumps(),
+        logs: logs.into_iter().map(Into::into).collect(),
+    })));
+    let inbox = Inbox::new(of, Arc::clone(process), Arc::clone(&tenants.services));
+    let supervisor = Supervisor {
+        tenants: Arc::downgrade(tenants),
+        inbox: Arc::clone(&inbox),
+        notices,
+        _alive: alive,
+    };
+    (tenants.services.runtime).spawn(supervisor.run(theirs, own_logs, orders.clone(), probation));
+    Ok(Link::new(orders, inbox))
+}
+
+impl Supervisor {
+    async fn run(
+        mut self,
+        socket: UnixStream,
+        logs: Vec<UnixStream>,
+        orders: Sender<Order>,
+        mut probation: Option<Probation>,
+    ) {
+        let inbox = Arc::clone(&self.inbox);
+        // 1. Run the process until it has to end. 2. Kill it, and wait until it is gone. 3. Note why. 4. End its replicas.
+        let crash = match inbox.process.launch(Program::Tenant, socket).await {
+            Ok(child) => {
+                let child = Arc::clone(inbox.child.get_or_init(|| child));
+                let closed = self.serve(logs, &orders, &mut probation).await;
+                match (closed, process::end(child).await) {
+                    (None, _) => String::new(),
+                    (Some(Closed::ByPeer), Ok(status)) => status.to_string(),
+                    (Some(closed), _) => error_chain(&closed),
+                }
+            }
+            Err(error) => format!("it could not be started: {error}"),
+        };
+        inbox.set_end(End::Failed(Failure::Crashed(crash)));
+        let (tenant, end) = (&inbox.tenant_name, inbox.end().unwrap_or(End::Unneeded));
+        if let Some(tenants) = self.tenants.upgrade() {
+            let mut all = tenants.lock();
+            // An unneeded process may have a successor already.
+            let link = all.running.get(&inbox.tenant).and_then(Weak::upgrade);
+            if link.is_some_and(|link| Arc::ptr_eq(&link.inbox, &inbox)) {
+                all.running.remove(&inbox.tenant);
+            }
+            if let End::Failed(failure) = &end {
+                let restarts = Restarts::after(all.restarts.remove(&inbox.tenant), tenant, failure.clone());
+                error!(tenant, reason = %failure, pause = ?restarts.pause, "the process of a tenant has ended, starting it again");
+                all.restarts.insert(inbox.tenant, restarts);
+            }
+        }
+        debug!(tenant, ?end, "the process of a tenant is gone");
+        inbox.report_end(&end);
+    }
+
+    /// Serves the process until it has to end. Returns the reason if that is the end of a channel.
+    async fn serve(
+        &mut self,
+        logs: Vec<UnixStream>,
+        orders: &Sender<Order>,
+        probation: &mut Option<Probation>,
+    ) -> Option<Closed> {
+        let (inbox, mut end) = (&self.inbox, self.inbox.end.subscribe());
+        let serve_log = |socket| Task(inbox.process.for_log.spawn(log_calls::serve(Arc::clone(inbox), socket)));
+        let mut logs = FuturesUnordered::from_iter(logs.into_iter().map(serve_log));
+        let receiving = async {
+            loop {
+                match self.notices.next().await {
+                    Ok(notice) => inbox.receive(notice),
+                    Err(closed) => return closed,
+                }
+            }
+        };
+        let observing = async {
+            loop {
+                orders.send(Order::Observed(inbox.watcher.news().await));
+                // Meanwhile the watcher keeps only the newest status of each stream.
+                orders.flushed().await;
+            }
+        };
+        let proving = async {
+            if let Some(held) = probation {
+                tokio::select! {
+                    biased;
+                    () = inbox.needed.notified() => *probation = None,
+                    () = inbox.services.strangers.overdue(held) => inbox.set_end(End::Evicted),
+                }
+            }
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            _ = end.wait_for(Option::is_some) => None,
+            closed = receiving => Some(closed),
+            Some(closed) = logs.next() => Some(closed.unwrap_or(Closed::Invalid)),
+            never = observing => never,
+            never = proving => never,
+        }
+    }
+}

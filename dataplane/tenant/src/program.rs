@@ -1,0 +1,77 @@
+//! Main thread of a tenant's process: takes the orders of the node.
+//! Guarantees that it never waits for a worker, so that it answers each tick. Leaves to the caller what needs more than a socket: clocks,
+//! the format of snapshots, and limits of the process.
+
+use std::io;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use tenure_channel::{Closed, Trust};
+use tenure_scripts::{Compiler, CompilerPool};
+use tenure_types::Clock;
+use tokio::runtime::Builder;
+
+use crate::budget::Pools;
+use crate::client::ClientIds;
+use crate::clocks::Clocks;
+use crate::messages::{Order, Start};
+use crate::node::Node;
+use crate::process::{PluginHostFactory, Process, Seeds};
+use crate::remote::{LogLink, RemoteSnapshots};
+use crate::snapshots::ReadSnapshot;
+use crate::tenant::Tenant;
+
+/// Parts of a tenant's process that don't come from its node.
+#[derive(Clone)]
+pub struct Parts {
+    /// Clocks of the machine.
+    pub clock: Arc<dyn Clock>,
+    /// Reader of snapshots. `None`: all data is read from the log.
+    pub read_snapshot: Option<ReadSnapshot>,
+    /// Compiler of scripts. `None`: processes that the node starts.
+    pub compiler: Option<Arc<dyn Compiler>>,
+    /// Source of the compiler of plugins.
+    pub plugin_host: PluginHostFactory,
+}
+
+/// Runs a tenant until its node closes the socket, or ends. The caller should then end the process.
+pub fn run(socket: UnixStream, parts: Parts) -> Result<(), Closed> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let (notices, mut orders) = tenure_channel::open(socket, Trust::Full);
+    let node = Node::new(Arc::new(move |notice| notices.send(notice)));
+    let ended = runtime.block_on(async move {
+        let Order::Start(start) = orders.next().await? else {
+            return Err(Closed::Invalid);
+        };
+        let tenant = Tenant::new(start.tenant, process(*start, parts, &node)?, node);
+        loop {
+            tenant.execute(orders.next().await?);
+        }
+    });
+    match ended {
+        Err(Closed::ByPeer) => Ok(()),
+        ended => ended,
+    }
+}
+
+fn process(start: Start, parts: Parts, node: &Arc<Node>) -> io::Result<Process> {
+    let logs = start
+        .logs
+        .into_iter()
+        .map(|socket| Some(LogLink::new(socket.take()?, node)));
+    let snapshots = |read| {
+        let node = Arc::clone(node);
+        Arc::new(RemoteSnapshots { node, read }) as _
+    };
+    Ok(Process {
+        clock: Clocks::after(start.jumps, parts.clock),
+        logs: (logs.collect::<Option<_>>()).ok_or_else(|| io::Error::other("too many open files"))?,
+        snapshots: parts.read_snapshot.map(snapshots),
+        compiler: (parts.compiler).unwrap_or_else(|| Arc::new(CompilerPool::new(Arc::clone(node) as _))),
+        plugin_host: parts.plugin_host,
+        pools: Pools::new(start.settings.connections_max, start.settings.clients_memory_bytes_max),
+        seeds: Seeds::new(start.seed),
+        client_ids: Arc::new(ClientIds::new()),
+        settings: start.settings,
+    })
+}
