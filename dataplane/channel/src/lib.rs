@@ -84,7 +84,12 @@ impl<M: Serialize> Sender<M> {
 impl<M> Sender<M> {
     /// Whether so much waits for the peer that the caller should send only what it must.
     pub fn is_congested(&self) -> bool {
-        self.0.is_congested()
+        self.backlog_bytes() >= outbox::CONGESTED_BYTES
+    }
+
+    /// Returns the size of what the socket has not taken yet.
+    pub fn backlog_bytes(&self) -> usize {
+        self.0.backlog_bytes()
     }
 
     /// Resolves when the socket has taken all that was sent, or the channel is closed.

@@ -20,7 +20,7 @@ use crate::frame::Frame;
 use crate::reply::{Deliver, Owed, Ticket};
 
 /// Bytes that wait for the socket, from which on a channel is congested.
-const CONGESTED_BYTES: usize = 8 << 20;
+pub(crate) const CONGESTED_BYTES: usize = 8 << 20;
 
 /// Maximum number of unanswered requests of a peer that isn't trusted. Four times the appends in flight of 1,024 shards.
 const REQUESTS_MAX: usize = 16_384;
@@ -152,8 +152,8 @@ impl Outbox {
         !self.lock().backlog.is_empty()
     }
 
-    pub(crate) fn is_congested(&self) -> bool {
-        self.lock().backlog_bytes >= CONGESTED_BYTES
+    pub(crate) fn backlog_bytes(&self) -> usize {
+        self.lock().backlog_bytes
     }
 
     /// Whether a further message of a peer that isn't trusted has to wait.

@@ -31,6 +31,7 @@ const BUFFER_BYTES_KEPT: usize = 512 << 10;
 /// Receiving half of a channel. Answers arrive, and a backlog is written, only while [`Receiver::next`] is awaited.
 pub struct Receiver<M> {
     frames: Frames,
+    last_bytes: usize,
     messages: PhantomData<fn() -> M>,
 }
 
@@ -58,8 +59,16 @@ impl<M> Receiver<M> {
             end: 0,
             files: VecDeque::new(),
         };
-        let messages = PhantomData;
-        Self { frames, messages }
+        Self {
+            frames,
+            last_bytes: 0,
+            messages: PhantomData,
+        }
+    }
+
+    /// Returns the size of the last message.
+    pub const fn last_bytes(&self) -> usize {
+        self.last_bytes
     }
 
     /// Leaves the runtime, so that another one can go on receiving.
@@ -72,6 +81,7 @@ impl<M: DeserializeOwned> Receiver<M> {
     /// Waits for the next message. Can be cancelled. After an error the caller should drop the receiver, which ends all replies.
     pub async fn next(&mut self) -> Result<M, Closed> {
         let (body, attached) = self.frames.next_message().await?;
+        self.last_bytes = body.len();
         attachments::provide(attached, || postcard::from_bytes(body)).map_err(|_| Closed::Invalid)
     }
 }

@@ -33,12 +33,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 pub use tenure_channel::{Answer, Passed, Reply, reply};
 use tenure_log::{Renew, RenewAnswer, StreamStatus};
-use tenure_types::{BootTime, Lsn, NodeId, StreamId, TenantId, TenantLoad};
+use tenure_types::{BootTime, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime};
 use tenure_wire::control_v1::{UserChange, UserChanged};
 
 pub use self::durations::Durations;
 pub use self::faults::Faults;
 pub use self::log_call::{LogCall, Tailed};
+pub(crate) use self::measured::{CODES_MAX, COMMANDS_MAX};
 pub use self::measured::{
     CommandTotals, Counters, Invalidations, Measured, MeasuredTracking, MeasuredWorker, Reason, Tallies,
 };
@@ -126,6 +127,8 @@ pub enum Notice {
     Plugin(PluginId, PluginState),
     /// Line in the log of a plugin.
     PluginLog(PluginId, LogLine),
+    /// Number of lines that a plugin has printed beyond those that are sent between two ticks, and the time of the last one.
+    LinesDropped(PluginId, u64, WallTime),
 }
 
 /// Message of `api/wire` within one of these.

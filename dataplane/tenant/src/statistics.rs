@@ -24,14 +24,7 @@ pub(crate) use self::hot_keys::{HotKeys, HotKeysOptions};
 pub(crate) use self::spikes::{Spike, Spikes};
 pub(crate) use self::stopwatch::Stopwatch;
 use crate::client::Client;
-use crate::messages::{CommandTotals, Durations};
-
-/// Maximum number of commands with statistics. Applications use some dozens. Plugins add others, and can be replaced
-/// any number of times.
-const COMMANDS_MAX: usize = 256;
-
-/// Maximum number of error codes with a count. Plugins can return any code.
-const CODES_MAX: usize = 128;
+use crate::messages::{CODES_MAX, COMMANDS_MAX, CommandTotals, Durations};
 
 /// Maximum length of an error code, in bytes.
 const CODE_BYTES_MAX: usize = 32;

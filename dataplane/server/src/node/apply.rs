@@ -58,7 +58,7 @@ impl DataNode {
         // removed ones. If this is cancelled, the next call finds the remaining differences.
         let mut inventory = self.hosted.lock().await;
         self.reserve(&inventory, &wanted);
-        update_clusters(&mut inventory, clusters, scope, &mut refused);
+        update_clusters(&mut inventory, clusters, scope);
         remove_unwanted(&mut inventory, &wanted, scope);
         configured();
         let mut wanted = Vec::from_iter(wanted);
@@ -197,17 +197,10 @@ impl DataNode {
 }
 
 /// Replaces the clusters in scope.
-fn update_clusters(
-    inventory: &mut Inventory,
-    clusters: BTreeMap<ClusterName, HostedCluster>,
-    scope: &Scope,
-    refused: &mut Vec<Refused>,
-) {
+fn update_clusters(inventory: &mut Inventory, clusters: BTreeMap<ClusterName, HostedCluster>, scope: &Scope) {
     (inventory.clusters).retain(|name, _| !scope.has(name) || clusters.contains_key(name));
     for (name, cluster) in clusters {
-        if let Err(error) = inventory.configure(name.clone(), cluster) {
-            refused.push(Refused::new(name, None, &error));
-        }
+        inventory.configure(name, cluster);
     }
 }
 

@@ -99,11 +99,11 @@ impl Inventory {
         })
     }
 
-    /// Adds a cluster, or changes it. If its tenant can't take the order, the cluster stays unchanged.
-    pub(super) fn configure(&mut self, name: ClusterName, cluster: HostedCluster) -> Result<(), HostError> {
+    /// Adds a cluster, or changes it.
+    pub(super) fn configure(&mut self, name: ClusterName, cluster: HostedCluster) {
         if let Some(before) = self.clusters.get(&name) {
             if before.is_same(&cluster) {
-                return Ok(());
+                return;
             }
             let replicas = before
                 .layout
@@ -111,12 +111,11 @@ impl Inventory {
                 .filter_map(|shard| self.replicas.get(&shard.stream));
             let mut own = replicas.filter(|replica| replica.identity.cluster == name);
             if let Some(running) = own.find_map(|replica| replica.entrance.running()) {
-                let confirmed = running.link.configure(&cluster.layout, &cluster.plugins)?;
+                let confirmed = running.link.configure(&cluster.layout, &cluster.plugins);
                 self.unconfirmed.insert(name.clone(), (Instant::now(), confirmed));
             }
         }
         self.clusters.insert(name, cluster);
-        Ok(())
     }
 
     /// Hosts a replica of a known cluster. Idempotent. A replica that can sleep starts dormant.

@@ -9,10 +9,6 @@ use tenure_plugin_abi::LogLevel;
 use tenure_tenant::messages::LogLine;
 use tenure_types::WallTime;
 
-/// Number of waiting lines from which on printed lines are dropped, and from which on faults are.
-const PRINTED_MAX: usize = 100;
-const LINES_MAX: usize = 120;
-
 #[derive(Debug, Default)]
 pub(crate) struct GuestLog(Mutex<Waiting>);
 
@@ -26,16 +22,24 @@ struct Waiting {
 impl GuestLog {
     pub(crate) fn write(&self, line: LogLine) {
         let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if waiting.lines.len() < if line.level.is_some() { PRINTED_MAX } else { LINES_MAX } {
-            waiting.lines.push_back(line);
-        } else {
-            waiting.dropped = Some((waiting.dropped.map_or(0, |(lines, _)| lines) + 1, line.at));
+        if line.fits_after(waiting.lines.len()) {
+            return waiting.lines.push_back(line);
         }
+        drop(waiting);
+        self.count_dropped(1, line.at);
+    }
+
+    /// Counts lines that were dropped until this time.
+    pub(crate) fn count_dropped(&self, lines: u64, at: WallTime) {
+        let dropped = &mut self.0.lock().unwrap_or_else(PoisonError::into_inner).dropped;
+        *dropped = Some((dropped.map_or(lines, |(before, _)| before.saturating_add(lines)), at));
     }
 
     /// Whether lines wait to be collected.
     pub(crate) fn has_lines(&self) -> bool {
-        self.0.try_lock().is_ok_and(|waiting| !waiting.lines.is_empty())
+        self.0
+            .try_lock()
+            .is_ok_and(|waiting| !waiting.lines.is_empty() || waiting.dropped.is_some())
     }
 
     /// Removes the oldest lines, at most `lines_max`. The last of them reports dropped lines, if there are any and `lines_max` is above 1.

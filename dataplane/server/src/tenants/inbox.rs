@@ -4,14 +4,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
+use prost::Message;
 use tenure_log::Renew;
 use tenure_ownership::Standing;
 use tenure_tenant::messages::{Amounts, Notice, Passed, PluginId, Refused, ReplicaReport, Reply};
 use tenure_tenant::observe::{Watcher, Watchers};
-use tenure_types::{BootTime, Incarnation, StreamId, TenantId, TenantLoad};
+use tenure_types::{BootTime, GroupId, Incarnation, StreamId, TenantId, TenantLoad};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -38,9 +40,18 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of readers of the log that a tenant has. A replica has one, and up to seven while log nodes are slow.
 const TAILS_MAX: usize = 1024;
 
-/// Maximum numbers of snapshots that are sent to a tenant, and of its changes of users in flight, for each of its workers.
+/// Maximum numbers of snapshots that are sent to a tenant, and of its changes of users in flight, for each of its workers. A worker has two
+/// changes, and two that it has just cancelled.
 const SNAPSHOTS_MAX: usize = 5;
-const USER_CHANGES_MAX: usize = 2;
+const USER_CHANGES_MAX: usize = 4;
+
+/// Maximum size of a change of users. Its command has at most a quarter of that.
+const USER_CHANGE_BYTES_MAX: usize = 256 << 10;
+
+/// Maximum numbers of queries in flight of a tenant, and of all tenants to one log group. The client takes twice as many for a group: the rest
+/// is for the node, which renews all leases.
+const TENANT_QUERIES_MAX: usize = 8;
+const GROUP_QUERIES_MAX: usize = 32;
 
 /// Services of a node for all of its tenants.
 #[derive(Debug)]
@@ -55,6 +66,7 @@ pub(crate) struct Services {
     pub(crate) strangers: Strangers,
     /// Usage that was not collected yet.
     usage: Mutex<BTreeMap<StreamId, Amounts>>,
+    queries: Mutex<BTreeMap<GroupId, Arc<Semaphore>>>,
 }
 
 /// Receiver of the notices of one process.
@@ -70,12 +82,15 @@ pub(super) struct Inbox {
     /// Set once, when the process has to end.
     pub(super) end: watch::Sender<Option<End>>,
     pub(super) permits: Permits,
+    /// Size of the records that wait in the node until the process reads them.
+    pub(super) unread_bytes: AtomicU64,
     known: Mutex<Known>,
 }
 
 /// Limits of the work that the node does for a tenant at the same time.
 pub(super) struct Permits {
     pub(super) compilers: Semaphore,
+    pub(super) queries: Semaphore,
     tails: Arc<Semaphore>,
     snapshots: Arc<Semaphore>,
     user_changes: Arc<Semaphore>,
@@ -118,7 +133,14 @@ impl Services {
             compilers: Compilers::default(),
             strangers: Strangers::default(),
             usage: Mutex::default(),
+            queries: Mutex::default(),
         }
+    }
+
+    /// Returns the permits for the queries of all tenants to a group.
+    pub(super) fn queries(&self, group: GroupId) -> Arc<Semaphore> {
+        let new = || Arc::new(Semaphore::new(GROUP_QUERIES_MAX));
+        Arc::clone(lock(&self.queries).entry(group).or_insert_with(new))
     }
 
     pub(super) fn take_usage(&self) -> Vec<(StreamId, Amounts)> {
@@ -139,11 +161,13 @@ impl Inbox {
             permits: Permits {
                 // One for each worker, and one that is ending.
                 compilers: Semaphore::new(workers + 1),
+                queries: Semaphore::new(TENANT_QUERIES_MAX),
                 tails: Arc::new(Semaphore::new(TAILS_MAX)),
                 snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX * workers)),
                 user_changes: Arc::new(Semaphore::new(USER_CHANGES_MAX * workers)),
                 modules: Arc::new(Semaphore::new(1)),
             },
+            unread_bytes: AtomicU64::new(0),
             known: Mutex::default(),
             process,
             services,
@@ -177,8 +201,8 @@ impl Inbox {
             }
             Notice::PollWithin(stream, pause) => self.watcher.poll_within(stream, pause),
             Notice::Tail(stream, from, reply) if known.readable.contains(&stream) => {
-                let log = Arc::clone(&self.process.log);
-                let serve = move |socket| async move { log_calls::send_tail(log.tail(stream, from), socket).await };
+                let inbox = Arc::clone(self);
+                let serve = move |socket| log_calls::send_tail(inbox, stream, from, socket);
                 self.serve_socket(&self.process.for_log, &self.permits.tails, reply, serve);
             }
             Notice::ReadSnapshot(stream, reply) if known.readable.contains(&stream) => {
@@ -197,12 +221,14 @@ impl Inbox {
             }
             Notice::FreeRoom(stream) if known.may_sleep(stream) => services.room.free(stream),
             Notice::ChangeUsers(change, reply) if known.has(StreamId::from_bits(change.0.stream)) => {
-                let permit = Arc::clone(&self.permits.user_changes).acquire_owned();
-                let change = services.user_changes.request(change.0);
-                services.runtime.spawn(reply.send_when(async {
-                    let _permit = permit.await;
-                    change.await
-                }));
+                let permit = Arc::clone(&self.permits.user_changes).try_acquire_owned();
+                if permit.is_ok() && change.0.encoded_len() <= USER_CHANGE_BYTES_MAX {
+                    let change = services.user_changes.request(change.0);
+                    services.runtime.spawn(reply.send_when(async {
+                        let _permit = permit;
+                        change.await
+                    }));
+                }
             }
             Notice::Load(load) => {
                 let tenant = self.tenant.get();
@@ -218,6 +244,9 @@ impl Inbox {
             Notice::Compiled(id, compiled) => _ = known.plugin(id).map(|plugin| plugin.set_compiled(compiled)),
             Notice::Plugin(id, state) => _ = known.plugin(id).map(|plugin| plugin.set_state(state)),
             Notice::PluginLog(id, line) => _ = known.plugin(id).map(|plugin| plugin.log.write(line.bounded())),
+            Notice::LinesDropped(id, lines, at) => {
+                _ = known.plugin(id).map(|plugin| plugin.log.count_dropped(lines, at))
+            }
             Notice::Tail(..)
             | Notice::ReadSnapshot(..)
             | Notice::TakeRoom(..)
@@ -386,8 +415,9 @@ impl Inbox {
         lock(&self.known).silent_ticks > SILENT_TICKS_MAX
     }
 
+    /// Returns the memory of the process, and what the node holds for it.
     pub(super) fn memory_bytes(&self) -> u64 {
-        self.child.get().map_or(0, |child| child.memory_bytes())
+        self.child.get().map_or(0, |child| child.memory_bytes()) + self.unread_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the memory that is reserved for its replicas that are awake.

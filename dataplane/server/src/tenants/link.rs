@@ -1,7 +1,10 @@
 //! Process of a tenant, as the node gives it orders.
 //! Guarantees that no order waits, and that a process which takes none costs the node a bounded amount of memory and time: it is ended.
 
+use std::collections::BTreeSet;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -48,8 +51,19 @@ pub(crate) struct Running {
     pub(crate) ended: Ended,
 }
 
-/// End of a replica.
-pub(crate) type Ended = Shared<BoxFuture<'static, Ending>>;
+/// End of a replica. Is ready for each clone as soon as the end has arrived. Without the lock it would not be while another thread polls it.
+#[derive(Debug, Clone)]
+pub(crate) struct Ended(Shared<BoxFuture<'static, Ending>>, Arc<Mutex<()>>);
+
+impl Future for Ended {
+    type Output = Ending;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ending> {
+        let Self(ending, polling) = self.get_mut();
+        let _only = lock(polling);
+        ending.poll_unpin(cx)
+    }
+}
 
 /// Confirmation of a new configuration. `None` if the process has ended first.
 pub(crate) type Confirmed = Shared<Answer<()>>;
@@ -91,6 +105,13 @@ impl std::ops::Deref for MeasuredShard {
     }
 }
 
+fn cluster(layout: &Arc<ClusterLayout>, plugins: &[Arc<Attached>]) -> Cluster {
+    Cluster {
+        layout: Arc::clone(layout),
+        plugins: plugins.iter().map(|plugin| plugin.for_tenant()).collect(),
+    }
+}
+
 impl Link {
     pub(super) fn new(orders: Sender<Order>, inbox: Arc<Inbox>) -> Arc<Self> {
         let told = Mutex::default();
@@ -106,7 +127,10 @@ impl Link {
         if self.inbox.is_stuck() {
             return Err(Undelivered::Stuck);
         }
-        let (cluster, (ended, has_ended)) = (self.cluster(layout, plugins)?, reply());
+        if self.orders.is_congested() {
+            return Err(Undelivered::Busy);
+        }
+        let (cluster, (ended, has_ended)) = (cluster(layout, plugins), reply());
         self.inbox.grant(layout, plugins, Some(stream))?;
         self.orders.send(Order::Host(NewReplica {
             stream,
@@ -124,33 +148,20 @@ impl Link {
                 (None, _) => Ending::Gone,
             }
         };
-        let ended = has_ended.map(ending).boxed().shared();
+        let ended = Ended(has_ended.map(ending).boxed().shared(), Arc::default());
         self.inbox.services.runtime.spawn(ended.clone());
         Ok(Running { link: self, ended })
     }
 
     /// Changes a cluster of the tenant. Later orders, such as those that extend the lease on its users, find it changed.
-    pub(crate) fn configure(
-        &self,
-        layout: &Arc<ClusterLayout>,
-        plugins: &[Arc<Attached>],
-    ) -> Result<Confirmed, Undelivered> {
-        let (cluster, (done, confirmed)) = (self.cluster(layout, plugins)?, reply());
+    /// So this is sent even to a process that is far behind. The node doesn't hear such a one, and ends it if that lasts.
+    pub(crate) fn configure(&self, layout: &Arc<ClusterLayout>, plugins: &[Arc<Attached>]) -> Confirmed {
+        let (done, confirmed) = reply();
         // The next process gets the new configuration anyway.
         if self.inbox.grant(layout, plugins, None).is_ok() {
-            self.orders.send(Order::Configure(cluster, done));
+            self.orders.send(Order::Configure(cluster(layout, plugins), done));
         }
-        Ok(confirmed.shared())
-    }
-
-    fn cluster(&self, layout: &Arc<ClusterLayout>, plugins: &[Arc<Attached>]) -> Result<Cluster, Undelivered> {
-        if self.orders.is_congested() {
-            return Err(Undelivered::Busy);
-        }
-        Ok(Cluster {
-            layout: Arc::clone(layout),
-            plugins: plugins.iter().map(|plugin| plugin.for_tenant()).collect(),
-        })
+        confirmed.shared()
     }
 
     /// Stops a replica. The process is ended if that takes too long.
@@ -212,19 +223,21 @@ impl Link {
         } else {
             self.orders.send(Order::Measure(measured));
         }
-        let named = |measured: Measured| {
+        let mut seen = BTreeSet::new();
+        let mut named = |measured: Measured| {
             let (cluster, shard) = self.inbox.names_of(measured.report.stream)?;
-            Some(MeasuredShard {
+            seen.insert(measured.report.stream).then(|| MeasuredShard {
                 cluster,
                 shard,
-                measured,
+                measured: measured.bounded(),
             })
         };
         let (workers, stuck_workers) = match timeout(MEASURE_TIMEOUT, answer).await.ok().flatten() {
-            Some(workers) => {
+            Some(mut workers) => {
+                workers.truncate(self.inbox.process.settings.workers.get());
                 let stuck = workers.iter().filter(|worker| worker.is_stuck).count();
                 let replicas = workers.into_iter().map(|worker| worker.replicas);
-                let replicas = replicas.map(|replicas| Some(replicas?.into_iter().filter_map(named).collect()));
+                let replicas = replicas.map(|replicas| Some(replicas?.into_iter().filter_map(&mut named).collect()));
                 (replicas.collect(), stuck)
             }
             None if self.inbox.end().is_some() => (Vec::new(), 0),

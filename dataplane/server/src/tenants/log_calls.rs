@@ -4,14 +4,16 @@
 
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use serde::Serialize;
 use tenure_channel::{Closed, Trust};
-use tenure_log::{APPEND_PAYLOAD_BYTES_MAX, Nomination, Tailing, Unknown};
+use tenure_log::{APPEND_PAYLOAD_BYTES_MAX, Log, Nomination, Unknown};
 use tenure_tenant::messages::{LogCall, Reply, Tailed};
+use tenure_types::{Lsn, StreamId};
 
 use super::inbox::Inbox;
 
@@ -45,7 +47,7 @@ pub(super) async fn serve(inbox: Arc<Inbox>, socket: UnixStream) -> Closed {
 }
 
 /// Submits a call, or answers that the log is busy if there is no room for it. Drops one that the tenant may not make.
-fn begin(inbox: &Inbox, call: LogCall, has_room: bool) -> Option<Pending> {
+fn begin(inbox: &Arc<Inbox>, call: LogCall, has_room: bool) -> Option<Pending> {
     fn answer<T, E, F>(
         is_allowed: bool,
         has_room: bool,
@@ -80,25 +82,51 @@ fn begin(inbox: &Inbox, call: LogCall, has_room: bool) -> Option<Pending> {
             })
         }
         LogCall::Renew(renew, reply) => answer(inbox.may_change(renew.stream), has_room, reply, || {
-            let answer = log.renew(vec![renew]).into_future();
-            answer.map(|(answer, _)| answer.map_or(Err(Unknown::Disconnected.into()), |answer| answer.outcome))
+            let answer = query(inbox, renew.stream, move |log| log.renew(vec![renew]));
+            answer.map(|answer| answer.map_or(Err(Unknown::Disconnected.into()), |answer| answer.outcome))
         }),
         LogCall::Release(release, reply) => answer(inbox.may_change(release.stream), has_room, reply, || {
             log.release(release)
         }),
         LogCall::Describe(stream, reply) => answer(inbox.may_read(stream), has_room, reply, || {
-            let answer = log.describe(vec![stream]).into_future();
-            answer.map(|(answer, _)| answer.map_or(Err(Unknown::Disconnected), |answer| answer.outcome))
+            let answer = query(inbox, stream, move |log| log.describe(vec![stream]));
+            answer.map(|answer| answer.map_or(Err(Unknown::Disconnected), |answer| answer.outcome))
         }),
     }
 }
 
+/// Asks the log about one stream, once the tenant and the group have a permit.
+fn query<A, Q>(inbox: &Arc<Inbox>, stream: StreamId, ask: Q) -> impl Future<Output = Option<A>> + use<A, Q>
+where
+    Q: FnOnce(&dyn Log) -> BoxStream<'static, A>,
+{
+    let inbox = Arc::clone(inbox);
+    async move {
+        let of_group = inbox.services.queries(stream.group());
+        let _permits = (inbox.permits.queries.acquire().await, of_group.acquire().await);
+        let mut answers = ask(&*inbox.process.log);
+        answers.next().await
+    }
+}
+
+/// Bytes that wait in the node for a tenant to read them, and count as its memory until this is dropped.
+struct Unread<'i>(&'i AtomicU64, u64);
+
+impl Drop for Unread<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Ordering::Relaxed);
+    }
+}
+
 /// Sends batches until the tenant closes the socket. Takes the next one only when the socket has taken the one before.
-pub(super) async fn send_tail(mut tail: Tailing, socket: UnixStream) {
+pub(super) async fn send_tail(inbox: Arc<Inbox>, stream: StreamId, from: Lsn, socket: UnixStream) {
+    let mut tail = inbox.process.log.tail(stream, from);
     let (batches, mut nothing) = tenure_channel::open::<Tailed, ()>(socket, Trust::None { frame_bytes_max: 0 });
     let sending = async {
         while let Some(batch) = tail.next().await {
             batches.send(batch);
+            let unread = Unread(&inbox.unread_bytes, batches.backlog_bytes() as u64);
+            unread.0.fetch_add(unread.1, Ordering::Relaxed);
             batches.flushed().await;
         }
     };

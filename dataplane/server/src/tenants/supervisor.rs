@@ -21,7 +21,7 @@ use tenure_channel::{Closed, Receiver, Sender, Trust};
 use tenure_tenant::error_chain;
 use tenure_tenant::messages::{Notice, Order, Start};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use tracing::{debug, error};
 
 use super::inbox::Inbox;
@@ -34,6 +34,11 @@ use crate::task::Task;
 const TRUST: Trust = Trust::None {
     frame_bytes_max: 16 << 20,
 };
+
+/// Rate at which the node takes the notices of a tenant, on threads that all tenants share: so many bytes in an interval. A notice counts with
+/// some more than it has. A tenant that floods the node delays only itself.
+const PACE: (usize, Duration) = (1 << 20, Duration::from_millis(64));
+const NOTICE_BYTES: usize = 512;
 
 /// Pause before a process that has failed starts again. Doubles with each further failure.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -207,10 +212,15 @@ impl Supervisor {
         let mut logs = FuturesUnordered::from_iter(logs.into_iter().map(serve_log));
         let receiving = async {
             loop {
-                match self.notices.next().await {
-                    Ok(notice) => inbox.receive(notice),
-                    Err(closed) => return closed,
+                let (began, mut bytes) = (Instant::now(), 0);
+                while bytes < PACE.0 {
+                    match self.notices.next().await {
+                        Ok(notice) => inbox.receive(notice),
+                        Err(closed) => return closed,
+                    }
+                    bytes += self.notices.last_bytes() + NOTICE_BYTES;
                 }
+                sleep_until(began + PACE.1.mul_f64(bytes as f64 / PACE.0 as f64)).await;
             }
         };
         let observing = async {

@@ -84,8 +84,8 @@ impl Durations {
         let mut rank = quantile * self.count() as f64;
         for (bucket, count) in self.buckets() {
             if rank <= count as f64 {
-                let (start, end) = (start_of(bucket) as f64, start_of(bucket + 1) as f64);
-                return Duration::from_micros((start + (end - start) * rank / count as f64) as u64);
+                let [start, end] = [bucket, bucket + 1].map(start_of).map(Duration::from_micros);
+                return start + end.saturating_sub(start).mul_f64(rank / count as f64);
             }
             rank -= count as f64;
         }
@@ -110,7 +110,7 @@ impl Durations {
 /// Returns the bucket of a number of microseconds, by its two highest bits. It is below 128.
 fn bucket_of(micros: u64) -> usize {
     let shift = (micros | 2).ilog2() - 1;
-    2 * shift as usize + (micros >> shift) as usize
+    2 * shift as usize + ((micros >> shift) & 3) as usize
 }
 
 /// Returns the lowest number of microseconds in a bucket, or the highest of all after the last bucket.

@@ -10,6 +10,13 @@ use tenure_types::BootTime;
 
 use super::{Durations, ReplicaReport};
 
+/// Maximum number of commands with statistics. Applications use some dozens. Plugins add others, and can be replaced
+/// any number of times.
+pub(crate) const COMMANDS_MAX: usize = 256;
+
+/// Maximum number of error codes with a count. Plugins can return any code.
+pub(crate) const CODES_MAX: usize = 128;
+
 /// Measurements of a worker.
 #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct MeasuredWorker {
@@ -65,6 +72,20 @@ pub struct Measured {
 }
 
 impl Measured {
+    /// Limits the names in measurements from a tenant, each of which becomes a series of metrics.
+    #[must_use]
+    pub fn bounded(mut self) -> Self {
+        fn bounded<K: Ord + AsRef<str>, V>(all: BTreeMap<K, V>, count_max: usize) -> BTreeMap<K, V> {
+            const NAME_BYTES_MAX: usize = 256;
+            let short = all
+                .into_iter()
+                .filter(|(name, _)| name.as_ref().len() <= NAME_BYTES_MAX);
+            short.take(count_max).collect()
+        }
+        (self.commands, self.errors) = (bounded(self.commands, COMMANDS_MAX), bounded(self.errors, CODES_MAX));
+        self
+    }
+
     /// Whether it can serve data.
     pub fn is_up(&self) -> bool {
         match self.report.standing {

@@ -101,6 +101,11 @@ pub struct LogLine {
 }
 
 impl LogLine {
+    /// Whether this line is kept if so many others wait. Printed lines leave space for faults.
+    pub const fn fits_after(&self, lines: usize) -> bool {
+        lines < if self.level.is_some() { 100 } else { 120 }
+    }
+
     /// Limits the size of a line from a tenant.
     #[must_use]
     pub fn bounded(self) -> Self {

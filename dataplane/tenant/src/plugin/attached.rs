@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use tenure_plugin_abi::{Fault, Instance, Module};
-use tenure_types::BootTime;
+use tenure_types::{BootTime, WallTime};
 use tokio::time::Instant;
 
 use super::modules::{Code, lock};
@@ -40,7 +40,16 @@ pub(crate) struct Attached {
     pub(super) may_evict: bool,
     code: OnceLock<Arc<Code>>,
     progress: Mutex<Progress>,
+    printed: Mutex<Printed>,
     node: Arc<Node>,
+}
+
+/// Lines of a plugin since its state was last sent.
+#[derive(Debug, Default)]
+struct Printed {
+    sent: usize,
+    /// Number of the others, and the time of the last one.
+    dropped: Option<(u64, WallTime)>,
 }
 
 /// Progress towards the code of a plugin.
@@ -83,6 +92,7 @@ impl Attached {
                 since: Instant::now(),
                 told: None,
             }),
+            printed: Mutex::default(),
             layout: plugin.layout,
             node: Arc::clone(node),
         };
@@ -181,11 +191,20 @@ impl Attached {
 
     /// Adds a line to the log that the tenant can read.
     pub(super) fn log(&self, line: LogLine) {
-        self.node.tell(Notice::PluginLog(self.id, line));
+        let mut printed = lock(&self.printed);
+        if line.fits_after(printed.sent) {
+            printed.sent += 1;
+            self.node.tell(Notice::PluginLog(self.id, line));
+        } else {
+            printed.dropped = Some((printed.dropped.map_or(0, |(lines, _)| lines) + 1, line.at));
+        }
     }
 
     /// Sends the state if it has changed.
     pub(crate) fn tell_state(&self) {
+        if let Some((lines, at)) = std::mem::take(&mut *lock(&self.printed)).dropped {
+            self.node.tell(Notice::LinesDropped(self.id, lines, at));
+        }
         // Locked until it is sent, so that the newest state arrives last.
         let mut told = lock(&self.told_state);
         let (stats, faults) = (self.tally.stats(), self.faults().clone());
@@ -204,5 +223,37 @@ impl Attached {
 impl Drop for Attached {
     fn drop(&mut self) {
         self.tell_state();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_plugin_abi::LogLevel;
+
+    use super::*;
+    use crate::testing::cluster;
+    use crate::testing::plugins::FakePlugin;
+
+    #[test]
+    fn a_plugin_sends_a_limited_number_of_lines_between_two_ticks_and_counts_the_others() {
+        let (sender, notices) = std::sync::mpsc::channel();
+        let node = Node::new(Arc::new(move |notice| drop(sender.send(notice))));
+        let plugin = AttachedPlugin {
+            id: PluginId(1),
+            layout: FakePlugin::new("t", "1.0.0").layout(),
+            is_on: true,
+            may_evict: true,
+            state: PluginState::default(),
+        };
+        let plugin = Attached::all(&cluster(), vec![plugin], None, &node).remove(0);
+        for _ in 0..2 {
+            for _ in 0..1000 {
+                let (at, level, text) = (WallTime::from_unix_millis(1), Some(LogLevel::Info), String::new());
+                plugin.log(LogLine { at, level, text });
+            }
+            assert_eq!(notices.try_iter().count(), 100);
+            plugin.tell_state();
+            assert!(matches!(notices.try_recv(), Ok(Notice::LinesDropped(_, 900, _))));
+        }
     }
 }

@@ -7,13 +7,16 @@ use std::sync::Mutex;
 
 use tenure_channel::{Sender, Trust};
 use tenure_log::{Append, Create, Draft, Fence, Nomination, Release, Renew};
-use tenure_tenant::messages::{Amounts, LogCall, Notice, Order, PluginId, Protobuf, Reply, Tick, reply};
+use tenure_tenant::messages::{
+    Amounts, LogCall, MeasuredWorker, Notice, Order, PluginId, Protobuf, Reply, Tick, reply,
+};
 use tenure_tenant::testing::plugins::FakePlugin;
 use tenure_types::{Incarnation, LeaseLength, Lsn, Owner};
 use tenure_wire::control_v1::UserChange;
 use tokio::sync::{mpsc, oneshot};
 
 use super::*;
+use crate::tenants::MeasuredTenant;
 use crate::{Child, Program};
 
 const LEASE: LeaseLength = LeaseLength::from_millis(300).unwrap();
@@ -45,12 +48,14 @@ impl Child for Nobody {
 /// Node with the hostile tenant red, and its neighbour blue, which has the key `k` and a plugin.
 struct Attack {
     world: World,
+    log: FaultyLog,
     node: DataNode,
     red: ClusterLayout,
     blue: ClusterLayout,
     notices: Sender<Notice>,
     calls: Sender<LogCall>,
     orders: mpsc::UnboundedReceiver<Order>,
+    kept: Vec<Order>,
 }
 
 impl Attack {
@@ -63,7 +68,8 @@ impl Attack {
             lease: LEASE,
             ..DataNodeOptions::new(NODE, 1)
         };
-        let node = (world.launch(options, world.log.clone(), launcher, vec![red.clone(), blue.clone()])).await;
+        let log = FaultyLog::new(world.log.clone());
+        let node = (world.launch(options, log.clone(), launcher, vec![red.clone(), blue.clone()])).await;
         let (notices, mut receiver) = tenure_channel::open(socket.await.unwrap(), Trust::Full);
         let Ok(Order::Start(mut start)) = receiver.next().await else {
             panic!("a process gets its start first");
@@ -76,12 +82,14 @@ impl Attack {
         connect(address(&blue)).await.ask("SET k v", "+OK\r\n").await;
         Self {
             world,
+            log,
             node,
             red,
             blue,
             notices,
             calls,
             orders,
+            kept: Vec::new(),
         }
     }
 
@@ -95,6 +103,56 @@ impl Attack {
         let (reply, answer) = reply();
         self.calls.send(call(reply));
         tokio::time::timeout(SOON, answer).await.unwrap()
+    }
+
+    /// Returns the next append of the owner of a stream.
+    async fn append(&self, stream: StreamId, payload: Vec<u8>) -> Append {
+        let before = self.world.log.describe(vec![stream]).next().await.unwrap();
+        let before = before.outcome.unwrap().unwrap().description;
+        let Ownership { epoch, owner, .. } = before.ownership.unwrap();
+        let draft = Draft {
+            epoch,
+            incarnation: owner.incarnation,
+            written_at: WallTime::from_unix_millis(1),
+            engine_version: ENGINE_VERSION,
+            payload: payload.into(),
+        };
+        Append {
+            stream,
+            epoch,
+            incarnation: owner.incarnation,
+            under_lease: true,
+            prev_lsn: before.tail,
+            records: vec![draft.close(
+                before.tail.map_or(Lsn::FIRST, |tail| tail.next().unwrap()),
+                before.chain,
+            )],
+        }
+    }
+
+    /// Creates red's stream, and so waits until the node has taken all calls so far.
+    async fn create(&self) {
+        let create = Create::new(self.red.shards[0].stream, self.red.tenant);
+        self.call(|reply| LogCall::Create(create, reply))
+            .await
+            .unwrap()
+            .unwrap();
+    }
+
+    /// Has the node measure its tenants. Red answers with this.
+    async fn measure(&mut self, answer: Vec<MeasuredWorker>) -> Vec<MeasuredTenant> {
+        let answering = async {
+            loop {
+                let order = self.orders.recv().await.unwrap();
+                if let Order::Measure(reply) = order {
+                    return reply.send(answer);
+                }
+                // Dropping the order to host it would end the replica.
+                self.kept.push(order);
+            }
+        };
+        self.notices.send(Notice::Renew(Vec::new()));
+        tokio::join!(self.node.tenants.measure(), answering).0
     }
 
     /// Waits until the node has taken all notices so far.
@@ -120,23 +178,8 @@ async fn a_tenant_can_neither_read_nor_change_the_stream_of_a_neighbour() {
     let attack = Attack::begin().await;
     let (stream, owned) = (attack.blue.shards[0].stream, attack.world.ownership(&attack.blue).await);
     let (epoch, incarnation, under_lease) = (owned.epoch, owned.owner.incarnation, true);
-    let before = attack.world.log.describe(vec![stream]).next().await.unwrap();
-    let before = before.outcome.unwrap().unwrap().description;
-    let draft = Draft {
-        epoch,
-        incarnation,
-        written_at: WallTime::from_unix_millis(1),
-        engine_version: ENGINE_VERSION,
-        payload: "forged".into(),
-    };
-    let append = Append {
-        stream,
-        epoch,
-        incarnation,
-        under_lease,
-        prev_lsn: before.tail,
-        records: vec![draft.close(before.tail.unwrap().next().unwrap(), before.chain)],
-    };
+    let append = attack.append(stream, "forged".into()).await;
+    let tail = append.prev_lsn;
     let (release, renew) = (
         Release {
             stream,
@@ -154,7 +197,7 @@ async fn a_tenant_can_neither_read_nor_change_the_stream_of_a_neighbour() {
     assert!(attack.call(|reply| LogCall::Release(release, reply)).await.is_none());
     assert!(attack.call(|reply| LogCall::Renew(renew, reply)).await.is_none());
     assert!(attack.call(|reply| LogCall::Describe(stream, reply)).await.is_none());
-    let takeover = fence(stream, epoch, NODE, before.tail);
+    let takeover = fence(stream, epoch, NODE, tail);
     assert!(attack.call(|reply| LogCall::Fence(takeover, reply)).await.is_none());
     assert!(
         attack
@@ -264,7 +307,8 @@ async fn the_node_renews_the_own_leases_of_a_tenant_only_while_it_answers() {
     };
     // Dropping the order to host it would end the replica.
     let mut others = Vec::new();
-    for (stream, expected) in [(other, 0..=0), (own, 1..=2)] {
+    // Two ticks, and one that the notice may arrive in.
+    for (stream, expected) in [(other, 0..=0), (own, 1..=3)] {
         attack.notices.send(renew(stream));
         attack.settle().await;
         let (mut answers, mut ticks) = (Vec::new(), attack.orders.len() + 10);
@@ -279,6 +323,54 @@ async fn the_node_renews_the_own_leases_of_a_tenant_only_while_it_answers() {
         assert!(expected.contains(&answers.len()), "{answers:?}");
         assert!(answers.iter().all(|(_, answer)| !answer.renew.under_lease));
     }
+}
+
+#[tokio::test]
+async fn the_queries_of_a_tenant_leave_room_for_the_renewals_of_the_node() {
+    let attack = Attack::begin().await;
+    let (stream, before) = (attack.red.shards[0].stream, attack.log.describe_calls());
+    attack.log.mute(stream.group());
+    let ask = |_| {
+        let (reply, answer) = reply();
+        attack.calls.send(LogCall::Describe(stream, reply));
+        answer
+    };
+    let _answers = Vec::from_iter((0..200).map(ask));
+    attack.create().await;
+    assert!((8..32).contains(&(attack.log.describe_calls() - before)));
+}
+
+#[tokio::test]
+async fn records_that_a_tenant_leaves_unread_count_as_its_memory() {
+    let mut attack = Attack::begin().await;
+    let stream = attack.red.shards[0].stream;
+    attack.create().await;
+    let own = fence(stream, Epoch::NONE, NODE, None);
+    attack.call(|reply| LogCall::Fence(own, reply)).await.unwrap().unwrap();
+    let append = attack.append(stream, vec![0; 1 << 20]).await;
+    (attack.call(|reply| LogCall::Append(append, reply)).await.unwrap()).unwrap();
+    let mut socket = attack.ask(|reply| Notice::Tail(stream, Lsn::FIRST, reply)).await;
+    for is_unread in [true, false] {
+        let counted = async { while (attack.measure(Vec::new()).await[0].memory_bytes > 1 << 19) != is_unread {} };
+        tokio::time::timeout(SOON, counted).await.unwrap();
+        drop(socket.take());
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_has_a_limited_number_of_series_of_metrics() {
+    let mut attack = Attack::begin().await;
+    let neighbour = attack.measure(Vec::new()).await.remove(1).workers.remove(0).unwrap();
+    let mut forged = (*neighbour[0]).clone();
+    forged.report.stream = attack.red.shards[0].stream;
+    forged.errors.extend((0..1000).map(|code| (code.to_string(), 1)));
+    let worker = MeasuredWorker {
+        replicas: Some(vec![forged; 3]),
+        is_stuck: false,
+    };
+    let red = attack.measure(vec![worker; 3]).await.remove(0);
+    let errors = red.workers.iter().flatten().flatten().map(|shard| shard.errors.len());
+    assert_eq!((red.workers.len(), errors.collect()), (1, vec![128]));
 }
 
 #[tokio::test]

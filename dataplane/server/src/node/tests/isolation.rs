@@ -31,15 +31,21 @@ async fn a_tenant_can_write_while_another_one_runs_a_transaction() {
         red.request(&format!("RPUSH l{}", " x".repeat(1000))).await;
         red.skip_until("\r\n").await;
     }
-    red.ask("MULTI", "+OK\r\n").await;
-    for _ in 0..100 {
-        red.ask("LPOS l none", "+QUEUED\r\n").await;
-    }
-    red.request("EXEC").await;
-    let mut written = 0;
-    while red.0.try_read(&mut [0]).is_err() {
-        blue.ask("SET k v", "+OK\r\n").await;
-        written += 1;
+    // A busy machine needs a longer transaction. If that stopped the neighbour, no length would help.
+    let (mut written, mut lengths) = (0, [100, 400, 1600].into_iter());
+    while let Some(length) = lengths.next().filter(|_| written < 10) {
+        red.ask("MULTI", "+OK\r\n").await;
+        for _ in 0..length {
+            red.ask("LPOS l none", "+QUEUED\r\n").await;
+        }
+        red.ask("PING", "+QUEUED\r\n").await;
+        red.request("EXEC").await;
+        written = 0;
+        while red.0.try_read(&mut [0]).is_err() {
+            blue.ask("SET k v", "+OK\r\n").await;
+            written += 1;
+        }
+        red.skip_until("+PONG\r\n").await;
     }
     assert!(written >= 10, "{written}");
     node.stop().await;
