@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::pin::pin;
 use std::process::ExitStatus;
 use std::sync::Mutex;
 
@@ -141,18 +142,24 @@ impl Attack {
 
     /// Has the node measure its tenants. Red answers with this.
     async fn measure(&mut self, answer: Vec<MeasuredWorker>) -> Vec<MeasuredTenant> {
-        let answering = async {
+        // The node doesn't ask a tenant that has been silent.
+        loop {
+            self.notices.send(Notice::Renew(Vec::new()));
+            self.settle().await;
+            let (mut measuring, mut was_asked) = (pin!(self.node.tenants.measure()), false);
             loop {
-                let order = self.orders.recv().await.unwrap();
-                if let Order::Measure(reply) = order {
-                    return reply.send(answer);
+                tokio::select! {
+                    measured = &mut measuring => if was_asked { return measured } else { break },
+                    Some(order) = self.orders.recv() => if let Order::Measure(reply) = order {
+                        was_asked = true;
+                        reply.send(answer.clone());
+                    } else {
+                        // Dropping the order to host it would end the replica.
+                        self.kept.push(order);
+                    },
                 }
-                // Dropping the order to host it would end the replica.
-                self.kept.push(order);
             }
-        };
-        self.notices.send(Notice::Renew(Vec::new()));
-        tokio::join!(self.node.tenants.measure(), answering).0
+        }
     }
 
     /// Waits until the node has taken all notices so far.
