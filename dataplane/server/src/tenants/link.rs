@@ -71,11 +71,11 @@ pub(crate) type Confirmed = Shared<Answer<()>>;
 /// Reason why a replica has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// It slept without a connection.
+    /// The replica slept, and had no connection.
     Unused,
-    /// Its process served only strangers, and had to make room.
+    /// The process served only clients without a login, and was ended for others that wait.
     Evicted,
-    /// It was removed, or it has failed.
+    /// The replica was removed, or its process has failed.
     Gone,
 }
 

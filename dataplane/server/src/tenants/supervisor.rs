@@ -50,9 +50,9 @@ const FORGET_AFTER: Duration = Duration::from_secs(900);
 /// Reason why a process ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum End {
-    /// It has no replica left.
+    /// The process has no replica left.
     Unneeded,
-    /// Only strangers have used it, and others wait.
+    /// Only clients without a login have used the process, and others wait for one.
     Evicted,
     Failed(Failure),
 }

@@ -54,9 +54,9 @@ pub(crate) enum FoundPlugin {
 pub(crate) enum Need {
     /// Any plugin, because its command is unknown.
     Any,
-    /// Those with which the cluster has started. A later one isn't promised before it runs, so attaching it delays nothing.
+    /// The plugins that the cluster had at its start. Requests don't wait for one that is attached later.
     Promised,
-    /// The eviction policy among those.
+    /// The eviction policy that the cluster had at its start.
     Policy,
 }
 
