@@ -15,6 +15,9 @@ use crate::seat::{Seat, Taken};
 /// Number of evicted connections that may still be open before [`Lobby::pace`] yields.
 const CLOSING_MAX: usize = 128;
 
+/// A destination counts as flooded by a party if it has more than the party's seats divided by this.
+const FLOODED_DIVISOR: usize = 8;
+
 /// Fixed number of seats that parties share. Clones share their state, also between threads.
 #[derive(Debug, Clone)]
 pub struct Lobby<P = Network>(Arc<Mutex<Seats<P>>>);
@@ -22,15 +25,23 @@ pub struct Lobby<P = Network>(Arc<Mutex<Seats<P>>>);
 #[derive(Debug)]
 struct Seats<P> {
     capacity: usize,
-    taken: usize,
-    /// Seats of each party, by their number. Dropping a sender evicts the connection.
-    parties: BTreeMap<P, BTreeMap<u64, oneshot::Sender<Infallible>>>,
-    /// Parties by their count of seats, then by the age of their oldest one. The last one loses next.
-    ranks: BTreeSet<(usize, Reverse<u64>, P)>,
+    /// Party and destination of each seat, by its number. Dropping a sender evicts the connection.
+    taken: BTreeMap<u64, (P, u64, oneshot::Sender<Infallible>)>,
+    parties: Ranking<(), P>,
+    /// Destinations within each party.
+    destinations: Ranking<P, u64>,
     next_number: u64,
     /// Number of evicted connections that are still open.
     closing: usize,
     evicted: u64,
+}
+
+/// Groups of seats, which compete with the other groups of their scope.
+#[derive(Debug)]
+struct Ranking<Scope, Group> {
+    numbers: BTreeMap<(Scope, Group), BTreeSet<u64>>,
+    /// Groups by their count of seats, then by the age of their oldest one. The last one of a scope loses next.
+    ranks: BTreeMap<(Scope, usize, Reverse<u64>), Group>,
 }
 
 impl<P: Ord + Copy + Send + 'static> Lobby<P> {
@@ -38,9 +49,9 @@ impl<P: Ord + Copy + Send + 'static> Lobby<P> {
     pub fn new(capacity: usize) -> Self {
         Self(Arc::new(Mutex::new(Seats {
             capacity: capacity.max(1),
-            taken: 0,
-            parties: BTreeMap::new(),
-            ranks: BTreeSet::new(),
+            taken: BTreeMap::new(),
+            parties: Ranking::new(),
+            destinations: Ranking::new(),
             next_number: 0,
             closing: 0,
             evicted: 0,
@@ -49,20 +60,23 @@ impl<P: Ord + Copy + Send + 'static> Lobby<P> {
 
     /// Seats a new connection. Evicts another one if the lobby is full.
     pub fn enter(&self, party: impl Into<P>) -> Seat {
+        self.enter_for(party, 0)
+    }
+
+    /// Seats a new connection to one of several destinations, such as ports.
+    pub fn enter_for(&self, party: impl Into<P>, destination: u64) -> Seat {
         let seat = Seat::default();
-        self.reseat(&seat, party);
+        self.reseat(&seat, party, destination);
         seat
     }
 
     /// Seats a connection anew, as the youngest of this party. Its former seat becomes free, also in another lobby.
-    pub fn reseat(&self, seat: &Seat, party: impl Into<P>) {
+    pub fn reseat(&self, seat: &Seat, party: impl Into<P>, destination: u64) {
         seat.leave();
-        let (party, (sender, evicted)) = (party.into(), oneshot::channel());
-        let number = self.lock().add(party, sender);
+        let (sender, evicted) = oneshot::channel();
+        let number = self.lock().add(party.into(), destination, sender);
         let lobby = self.clone();
-        seat.take(Taken::new(evicted.map(drop), move || {
-            lobby.lock().release(party, number)
-        }));
+        seat.take(Taken::new(evicted.map(drop), move || lobby.lock().release(number)));
     }
 
     /// Lets other tasks run if many evicted connections are still open. For loops that accept connections, which could otherwise use up all
@@ -80,7 +94,7 @@ impl<P: Ord + Copy + Send + 'static> Lobby<P> {
 
     /// Returns the number of seats that are taken.
     pub fn taken(&self) -> usize {
-        self.lock().taken
+        self.lock().taken.len()
     }
 
     /// Returns the number of evictions so far.
@@ -96,42 +110,75 @@ impl<P: Ord + Copy + Send + 'static> Lobby<P> {
 
 impl<P: Ord + Copy> Seats<P> {
     /// Adds a seat, and returns its number.
-    fn add(&mut self, party: P, sender: oneshot::Sender<Infallible>) -> u64 {
+    fn add(&mut self, party: P, destination: u64, sender: oneshot::Sender<Infallible>) -> u64 {
         let number = self.next_number;
         self.next_number += 1;
-        self.change(party, |seats| seats.insert(number, sender));
-        if self.taken > self.capacity
-            && let Some(&(_, _, largest)) = self.ranks.last()
+        self.taken.insert(number, (party, destination, sender));
+        self.parties.change((), party, |all| all.insert(number));
+        self.destinations.change(party, destination, |all| all.insert(number));
+        if self.taken.len() > self.capacity
+            && let Some(loser) = self.loser()
         {
-            self.change(largest, BTreeMap::pop_first);
+            self.remove(loser);
             self.closing += 1;
             self.evicted += 1;
         }
         number
     }
 
+    /// Returns the number of the seat to evict.
+    fn loser(&self) -> Option<u64> {
+        let (party, seats, oldest) = self.parties.largest(())?;
+        let (_, same_seats, same_oldest) = self.destinations.largest(party)?;
+        // Otherwise a flood to many destinations would displace at once whoever opens a few connections to one.
+        let stands_out = same_seats > 1 && same_seats * FLOODED_DIVISOR > seats;
+        Some(if stands_out { same_oldest } else { oldest })
+    }
+
     /// Removes the seat of a connection that has logged in or ended.
-    fn release(&mut self, party: P, number: u64) {
-        if self.change(party, |seats| seats.remove(&number)).is_none() {
+    fn release(&mut self, number: u64) {
+        if self.remove(number).is_none() {
             self.closing -= 1;
         }
     }
 
-    /// Changes the seats of a party, and keeps its rank and the total true.
-    fn change<T>(&mut self, party: P, change: impl FnOnce(&mut BTreeMap<u64, oneshot::Sender<Infallible>>) -> T) -> T {
-        let rank = |seats: &BTreeMap<u64, _>| Some((seats.len(), Reverse(*seats.keys().next()?), party));
-        let mut seats = self.parties.remove(&party).unwrap_or_default();
-        if let Some(before) = rank(&seats) {
+    fn remove(&mut self, number: u64) -> Option<()> {
+        let (party, destination, _) = self.taken.remove(&number)?;
+        self.parties.change((), party, |all| all.remove(&number));
+        self.destinations.change(party, destination, |all| all.remove(&number));
+        Some(())
+    }
+}
+
+impl<Scope: Ord + Copy, Group: Ord + Copy> Ranking<Scope, Group> {
+    const fn new() -> Self {
+        Self {
+            numbers: BTreeMap::new(),
+            ranks: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the group with the most seats, their count, and the number of the oldest one.
+    fn largest(&self, scope: Scope) -> Option<(Group, usize, u64)> {
+        let mut ranks = self
+            .ranks
+            .range((scope, 0, Reverse(0))..(scope, usize::MAX, Reverse(0)));
+        let (&(_, seats, Reverse(oldest)), &group) = ranks.next_back()?;
+        Some((group, seats, oldest))
+    }
+
+    /// Changes the seats of a group, and keeps its rank true.
+    fn change(&mut self, scope: Scope, group: Group, change: impl FnOnce(&mut BTreeSet<u64>) -> bool) {
+        let rank = |numbers: &BTreeSet<u64>| Some((scope, numbers.len(), Reverse(*numbers.first()?)));
+        let mut numbers = self.numbers.remove(&(scope, group)).unwrap_or_default();
+        if let Some(before) = rank(&numbers) {
             self.ranks.remove(&before);
         }
-        self.taken -= seats.len();
-        let changed = change(&mut seats);
-        self.taken += seats.len();
-        if let Some(now) = rank(&seats) {
-            self.ranks.insert(now);
-            self.parties.insert(party, seats);
+        change(&mut numbers);
+        if let Some(now) = rank(&numbers) {
+            self.ranks.insert(now, group);
+            self.numbers.insert((scope, group), numbers);
         }
-        changed
     }
 }
 
@@ -175,6 +222,22 @@ mod tests {
     }
 
     #[test]
+    fn a_flood_to_one_destination_displaces_nobody_at_its_address_who_wants_another() {
+        let lobby = Lobby::<char>::new(8);
+        let others = [lobby.enter_for('a', 1), lobby.enter_for('a', 1)];
+        let _flood = Vec::from_iter((0..100).map(|_| lobby.enter_for('a', 2)));
+        assert_eq!(evicted(&others), "..");
+    }
+
+    #[test]
+    fn a_flood_to_many_destinations_displaces_the_oldest() {
+        let lobby = Lobby::<char>::new(32);
+        let flood = Vec::from_iter((1..=32).map(|destination| lobby.enter_for('a', destination)));
+        let others = enter_all(&lobby, "aaa");
+        assert_eq!((evicted(&flood[..4]), evicted(&others)), ("xxx.".into(), "...".into()));
+    }
+
+    #[test]
     fn a_connection_that_has_left_is_not_evicted() {
         let lobby = Lobby::new(2);
         let first = enter_all(&lobby, "aa");
@@ -187,7 +250,7 @@ mod tests {
     fn a_reseated_connection_counts_for_its_new_party_only() {
         let lobby = Lobby::new(3);
         let first = enter_all(&lobby, "aaa");
-        lobby.reseat(&first[0], 'b');
+        lobby.reseat(&first[0], 'b', 0);
         assert_eq!(evicted(&first), "...");
         let _flood = enter_all(&lobby, "aaaaaa");
         assert_eq!(evicted(&first), ".xx");
@@ -198,8 +261,9 @@ mod tests {
         let lobby = Lobby::new(4);
         drop(enter_all(&lobby, "abacabad"));
         let seats = lobby.lock();
-        assert!(seats.parties.is_empty() && seats.ranks.is_empty());
-        assert_eq!((seats.taken, seats.closing), (0, 0));
+        assert!(seats.parties.numbers.is_empty() && seats.parties.ranks.is_empty());
+        assert!(seats.destinations.numbers.is_empty() && seats.destinations.ranks.is_empty());
+        assert_eq!((seats.taken.len(), seats.closing), (0, 0));
     }
 
     #[test]

@@ -47,6 +47,7 @@ pub(crate) struct Accepted {
     way: Reply<Handed>,
     lobby: Lobby,
     source: IpAddr,
+    stream: StreamId,
 }
 
 impl Entrances {
@@ -81,8 +82,13 @@ impl Entrances {
             let running = state.borrow_and_update().clone();
             if let Some(running) = running {
                 if let Some(way) = running.link.offer(offer).await {
-                    let lobby = tenants.process.lobby.clone();
-                    return Some(Accepted { way, lobby, source });
+                    let (lobby, stream) = (tenants.process.lobby.clone(), offer.stream);
+                    return Some(Accepted {
+                        way,
+                        lobby,
+                        source,
+                        stream,
+                    });
                 }
                 // A replica that has ended has told so before it dropped its offers.
                 running.ended.now_or_never()?;
@@ -116,7 +122,7 @@ impl Accepted {
     /// Hands the socket over. The client's seat moves to the lobby, if it isn't there. `is_open` is dropped when the connection has ended.
     pub(crate) fn hand(self, socket: Replayed<TcpStream>, seat: Seat, is_open: Option<Reply<()>>) {
         let (held, has_left) = reply();
-        self.lobby.reseat(&seat, self.source);
+        self.lobby.reseat(&seat, self.source, self.stream.to_bits());
         self.way.send(Handed {
             socket: socket.stream.into(),
             received: socket.received,

@@ -307,7 +307,7 @@ impl Forwarding {
             return;
         };
         let addresses = Forwarded::new(client, to);
-        let seat = self.lobby.enter(addresses.client.ip());
+        let seat = self.lobby.enter_for(addresses.client.ip(), to.port().into());
         tokio::spawn(Arc::clone(self).serve(socket, seat, addresses));
     }
 
@@ -317,6 +317,11 @@ impl Forwarding {
         let connected = match arrived {
             Ok(None) => return,
             Ok(Some(arrived)) => {
+                let (source, stream) = (
+                    arrived.addresses.client.ip(),
+                    arrived.destination.location().borrow().stream,
+                );
+                self.lobby.reseat(&seat, source, stream.to_bits());
                 let connected =
                     Box::pin(seat.unless_evicted(arrived.connect(&self.origin, &self.destinations, &self.counters)))
                         .await;
@@ -353,7 +358,7 @@ impl Forwarding {
         let reading = async {
             if is_balanced && let Some(client) = hello::read_balanced(&mut socket).await? {
                 addresses.client = canonical(client);
-                self.lobby.reseat(seat, addresses.client.ip());
+                self.lobby.reseat(seat, client.ip(), addresses.to.port().into());
             }
             hello::read(&socket).await
         };

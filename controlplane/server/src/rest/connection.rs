@@ -105,7 +105,7 @@ pub(super) async fn retire(Extension(connection): Extension<Connection>, mut res
 impl Connection {
     /// Counts the connection for the caller whose key it has shown.
     pub(super) fn count_for(&self, caller: Caller) {
-        self.callers.reseat(&self.seat, caller);
+        self.callers.reseat(&self.seat, caller, 0);
     }
 }
 

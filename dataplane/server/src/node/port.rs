@@ -7,7 +7,7 @@ use std::net::{self, SocketAddr};
 use std::sync::{Arc, Weak};
 
 use socket2::SockRef;
-use tenure_lobby::{Replayed, Seat};
+use tenure_lobby::{Lobby, Replayed, Seat};
 use tenure_tenant::forwarded::{ACCEPTED, Forwarded, read_header};
 use tenure_tenant::messages::{Offer, Platform};
 use tenure_tenant::sockets::{BACKLOG, HANDSHAKE_TIMEOUT, HEADER_TIMEOUT, pause_after, prepared};
@@ -35,6 +35,7 @@ pub(super) struct NodePort {
 struct Router {
     replicas: watch::Receiver<Option<Vec<StreamId>>>,
     entrances: Entrances,
+    lobby: Lobby,
     platform: watch::Receiver<Arc<Platform>>,
     gateway: Weak<Gateway>,
 }
@@ -54,6 +55,7 @@ impl NodePort {
         let router = Arc::new(Router {
             replicas: replicas.subscribe(),
             entrances: node.entrances.clone(),
+            lobby: lobby.clone(),
             platform: node.tenants.platform(),
             gateway: node.gateway.clone(),
         });
@@ -62,7 +64,7 @@ impl NodePort {
             loop {
                 match prepared(port.accept().await) {
                     Ok((socket, addresses)) => {
-                        let seat = lobby.enter(addresses.client.ip());
+                        let seat = lobby.enter_for(addresses.client.ip(), address.port().into());
                         tokio::spawn(Arc::clone(&router).pass_on(socket, addresses, seat));
                     }
                     Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
@@ -90,7 +92,7 @@ fn listen(address: SocketAddr) -> io::Result<net::TcpListener> {
 impl Router {
     /// Hands a socket to its replica. Returns `None` if there is none, or if it has refused.
     async fn pass_on(self: Arc<Self>, mut socket: TcpStream, addresses: Forwarded, seat: Seat) -> Option<()> {
-        let finding = timeout(HANDSHAKE_TIMEOUT, self.find(&mut socket, addresses));
+        let finding = timeout(HANDSHAKE_TIMEOUT, self.find(&mut socket, addresses, &seat));
         let (replica, received) = seat.unless_evicted(finding).await?.ok()??;
         let stream = socket.into_std().ok()?;
         replica.hand(Replayed { received, stream }, seat, None);
@@ -98,7 +100,7 @@ impl Router {
     }
 
     /// Returns the replica that the port or the first bytes name, once it has accepted the client, and the bytes that it has to read again.
-    async fn find(&self, socket: &mut TcpStream, addresses: Forwarded) -> Option<(Accepted, Vec<u8>)> {
+    async fn find(&self, socket: &mut TcpStream, addresses: Forwarded, seat: &Seat) -> Option<(Accepted, Vec<u8>)> {
         let header = timeout(HEADER_TIMEOUT, read_header(socket)).await;
         let header = header.unwrap_or(Ok(None)).ok()?;
         let (own, mut received) = (self.replicas.borrow().clone(), Vec::new());
@@ -123,6 +125,7 @@ impl Router {
                 sender,
                 addresses,
             };
+            self.lobby.reseat(seat, offer.source(), stream.to_bits());
             match self.entrances.offer(offer).await {
                 Some(replica) => {
                     if header.is_some_and(|header| header.forwarded.is_some()) {
