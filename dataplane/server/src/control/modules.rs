@@ -61,14 +61,14 @@ impl Modules {
         })))
     }
 
-    /// Checks that the file of a module exists. Its content is checked whenever it is read.
+    /// Checks the file of a module at the first call, and later returns the result of the last read.
     pub(super) async fn find(&self, id: ModuleId) -> Result<(), ModuleError> {
         if let Some(known) = self.0.files().get(&id) {
             return known.clone();
         }
-        let path = self.0.path(id, "wasm");
-        let exists = tokio::task::spawn_blocking(move || path.exists()).await;
-        let found = exists.unwrap_or(false).then_some(()).ok_or(ModuleError::Missing);
+        let store = Arc::clone(&self.0);
+        let found = tokio::task::spawn_blocking(move || store.read(id).map(drop)).await;
+        let found = found.unwrap_or(Err(ModuleError::Missing));
         self.0.files().entry(id).or_insert(found).clone()
     }
 

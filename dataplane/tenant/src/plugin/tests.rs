@@ -520,6 +520,23 @@ async fn after_a_start_only_writes_that_must_evict_wait_for_the_policy() {
 }
 
 #[tokio::test(flavor = "local")]
+async fn the_built_in_policy_is_not_named_while_the_attached_one_is_compiled() {
+    let ready = with(&[&FakePlugin::evictor("largest")]);
+    let mut compiling = ready.clone();
+    compiling.plugins[0].is_stored = false;
+    let (served, mut config) = serve_peer(compiling).await;
+    let mut info = served.connect().await;
+    for (peer, words) in [(&mut config, "CONFIG GET maxmemory-policy"), (&mut info, "INFO memory")] {
+        peer.send([request("PING"), request(words)].concat()).await;
+        peer.expect("+PONG\r\n").await;
+    }
+    served.replica.plugins().replace(&attach(&ready, &[]));
+    config.expect(request("maxmemory-policy plugin:largest")).await;
+    info.skip_until("maxmemory_policy:").await;
+    info.expect("plugin:largest").await;
+}
+
+#[tokio::test(flavor = "local")]
 async fn commands_of_a_plugin_that_is_not_ready_fail() {
     let mut layout = with(&[&FakePlugin::new("t2", "1.0.0")]);
     layout.plugins[0].is_stored = false;

@@ -299,6 +299,15 @@ async fn a_damaged_file_is_not_used_and_fetched_again() {
 }
 
 #[tokio::test]
+async fn a_damaged_file_counts_as_missing_before_any_tenant_reads_it() {
+    let (plugged_node, id) = (Plugged::new(), id_of(b"module"));
+    let before = plugged_node.control().modules.unwrap();
+    before.store(id, b"something else".to_vec()).await.unwrap();
+    let after_restart = plugged_node.control().modules.unwrap();
+    assert!(after_restart.find(id).await.is_err());
+}
+
+#[tokio::test]
 async fn an_invalid_or_mismatched_module_is_refused_with_a_reason_and_compiled_only_once() {
     let plugged_node = Plugged::new();
     let (unfit, other) = (b"{}".to_vec(), wasm("other", "1.0.0"));

@@ -105,8 +105,9 @@ impl Dispatch<'_, '_> {
         if lists || spec.flags.has(Flags::RUNS_SCRIPT) {
             return Some(Need::Promised);
         }
-        // Otherwise the built-in policy would evict keys that the plugin keeps, or refuse the write.
-        (self.writes(command) && self.turn.image().is_over_limit()).then_some(Need::Policy)
+        // Otherwise the built-in policy would be named, or evict keys that the plugin keeps, or refuse the write.
+        let names = matches!(spec.name, "info" | "config|get" | "config|set");
+        (names || self.writes(command) && self.turn.image().is_over_limit()).then_some(Need::Policy)
     }
 
     #[inline]
