@@ -192,7 +192,7 @@ impl Supervisor {
             }
             if let End::Failed(failure) = &end {
                 let restarts = Restarts::after(all.restarts.remove(&inbox.tenant), tenant, failure.clone());
-                error!(tenant, reason = %failure, pause = ?restarts.pause, "the process of a tenant has ended, starting it again");
+                error!(tenant, reason = %failure, pause = ?restarts.pause, "the process of a tenant has failed");
                 all.restarts.insert(inbox.tenant, restarts);
             }
         }

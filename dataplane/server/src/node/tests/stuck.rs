@@ -155,8 +155,10 @@ async fn a_tenant_that_does_not_let_go_of_a_deleted_cluster_is_ended() {
     let (node, compiler) = busy(&world, &red, Duration::from_millis(1)).await;
     // The clock stands still, so the thread doesn't count as stuck.
     assert_eq!(apply(&node, Vec::new()).await, []);
-    until(async || node.tenants.links().is_empty()).await;
-    assert_eq!((node.report(), node.tenants.restarts()[0].counts), (vec![], [0, 1, 0]));
+    // A replica ends after its process.
+    reported(&node, <[_]>::is_empty).await;
+    assert!(node.tenants.links().is_empty());
+    assert_eq!(node.tenants.restarts()[0].counts, [0, 1, 0]);
     compiler.is_released.store(true, Ordering::Relaxed);
     node.stop().await;
 }
