@@ -30,7 +30,7 @@ pub enum HealthState {
 /// A part of the platform.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Component {
-    /// Name: `control plane`, `log`, `data nodes`, `snapshots`, `certificates`, `probes`, `machines`, `clusters` or `operations`.
+    /// Name: `control plane`, `log`, `data nodes`, `snapshots`, `certificates`, `probes`, `isolation`, `machines`, `clusters` or `operations`.
     pub name: String,
     /// Worst health of its findings.
     pub health: HealthState,

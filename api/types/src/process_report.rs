@@ -1,5 +1,7 @@
 //! Report of a process about itself and its machine, for the control plane.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::WallTime;
@@ -29,6 +31,26 @@ pub struct ProcessReport {
     pub disk_free_bytes: u64,
     /// Object store, as the process finds it. `None` if it uses none, or has not looked yet.
     pub store: Option<StoreSeen>,
+    /// Protection of its tenants from each other. `None` unless it is a data node.
+    pub protection: Option<Protection>,
+}
+
+/// Means by which a data node bounds the processes of its tenants.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Protection {
+    /// Version of the cgroups that tenants get. `None`: they only have resource limits, and the node watches them.
+    pub cgroup_version: Option<u8>,
+    /// Reason why they get none, although the node was given a cgroup.
+    pub cgroup_error: Option<String>,
+}
+
+impl fmt::Display for Protection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.cgroup_version {
+            Some(version) => write!(f, "cgroups v{version}"),
+            None => f.write_str("resource limits and the node's watch"),
+        }
+    }
 }
 
 /// Object store, as a process finds it.

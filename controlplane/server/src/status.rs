@@ -2,6 +2,7 @@
 //! Its size does not depend on the number of clusters. A tenant learns nothing that its clusters' conditions do not say.
 //! Planned states are no problems: a drained node that is off, or a cluster without replicas.
 
+mod isolation;
 mod machines;
 mod probes;
 
@@ -56,7 +57,7 @@ pub(crate) fn of_platform(view: &View, backup_problem: Option<String>) -> impl I
         certificates(view),
         probes::component(view),
     ];
-    always.into_iter().chain(machines::component(view))
+    (always.into_iter().chain(isolation::component(view))).chain(machines::component(view))
 }
 
 /// Returns all problems of the platform and its clusters, without notes.

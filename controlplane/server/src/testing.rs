@@ -228,6 +228,7 @@ pub(crate) fn installed() -> View {
             is_ready: true,
             disk_bytes: 100 << 30,
             disk_free_bytes: 50 << 30,
+            protection: None,
             store: Some(tenure_types::StoreSeen::Named {
                 name: "one".to_owned(),
                 place: String::new(),

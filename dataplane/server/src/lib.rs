@@ -42,7 +42,7 @@ pub use layout::{
 pub use metrics::Measurer;
 pub use node::{DataNode, DataNodeOptions, LogFactory, LogFactoryError, StartError};
 pub use plugins::{ModuleReader, PluginReport};
-pub use process::{Child, InProcess, Launcher, Program, ServeSnapshot};
+pub use process::{Bounds, Child, InProcess, Launcher, Memory, Program, ServeSnapshot, Usage};
 pub use tenure_ownership::Standing;
 pub use tenure_tenant::messages::{Loading, LogLine, PluginStats, Refused, ReplicaReport};
 pub use tenure_tenant::{Parts, VOCABULARY, waits};

@@ -1,5 +1,5 @@
 //! Data node: a process for each tenant, with its replicas, and a few threads for all tenants: one for traffic to the log, one for lease
-//! renewals, one that starts processes and reads snapshots, and some that accept clients and forward them to other nodes.
+//! renewals, one that starts processes and reads snapshots, one that watches them, and some that accept clients and forward them.
 //! Guarantees that the node hosts its newest layout as far as possible, and that a change of the layout disturbs nothing else. When the
 //! node stops or a replica is removed, executed writes are acknowledged and the epoch is released, so that the next owner doesn't have to
 //! wait. Leaves to the caller the log, the clock, the programs of its children, and signals.
@@ -43,7 +43,7 @@ use crate::gateway::{Gateway, Origin};
 use crate::metrics::{self, Measurer};
 use crate::plugins::{Attached, ModuleReader, PluginReport, PluginService};
 use crate::probe::{Path, Probes};
-use crate::process::{Launcher, Process, ServeSnapshot};
+use crate::process::{Launcher, Memory, Process, ServeSnapshot};
 use crate::reports::Reports;
 use crate::task::Task;
 use crate::tenants::{Services, Tenants};
@@ -83,9 +83,8 @@ pub struct DataNodeOptions {
     pub clients_memory_bytes_max: usize,
     /// Memory for the reservations of replicas. One that is asleep wakes only if it fits. Default: no limit. Since 0.1.
     pub memory_bytes: u64,
-    /// Maximum memory of the processes of all tenants together. Above it, the one that is furthest beyond its reservation is started
-    /// again. Default: no limit.
-    pub tenants_memory_bytes_max: u64,
+    /// Memory for the processes of tenants. Default: no limits.
+    pub memory: Memory,
     /// Maximum time that a reply waits for the log before its connection is closed. Default 10 s. Since 0.1.
     pub reply_deadline: Duration,
     /// Time after which the process of a tenant that is stuck is started again. Default 60 s: far more than a command takes on the largest
@@ -112,7 +111,11 @@ impl DataNodeOptions {
             connections_max: 10_000,
             clients_memory_bytes_max: 1 << 30,
             memory_bytes: u64::MAX,
-            tenants_memory_bytes_max: u64::MAX,
+            memory: Memory {
+                allowance_bytes: u64::MAX,
+                tenants_bytes_max: u64::MAX,
+                spare_bytes: 0,
+            },
             reply_deadline: Duration::from_secs(10),
             end_after: Duration::from_secs(60),
             engine_version: ENGINE_VERSION,
@@ -145,7 +148,7 @@ pub struct DataNode {
     gateway: Arc<Gateway>,
     probes: Probes,
     /// Dropped after the tenants, which need the log until they have ended.
-    _services: [Service; 4],
+    _services: [Service; 5],
 }
 
 impl fmt::Debug for DataNode {
@@ -167,7 +170,7 @@ impl DataNode {
         launcher: Arc<dyn Launcher>,
     ) -> Result<Self, StartError> {
         let (for_data, for_leases) = (Service::start("log")?, Service::start("leases")?);
-        let for_children = Service::start("children")?;
+        let (for_children, for_watch) = (Service::start("children")?, Service::start("watch")?);
         let for_clients = Service::start_parallel("gateway", gateway_threads())?;
         let (connections_max, clients_memory_bytes_max) = (options.connections_max, options.clients_memory_bytes_max);
         let process = Process {
@@ -182,12 +185,14 @@ impl DataNode {
                 clients_memory_bytes_max,
             },
             end_after: options.end_after,
+            memory: options.memory,
             clock: Clocks::new(clock),
             log: log(for_data.runtime(), for_leases.runtime()).map_err(StartError::Log)?,
             snapshots,
             launcher,
             for_log: for_data.runtime().clone(),
             for_children: for_children.runtime().clone(),
+            for_watch: for_watch.runtime().clone(),
             pools: Pools::new(connections_max, clients_memory_bytes_max),
             lobby: Lobby::new(Pools::seats(connections_max, clients_memory_bytes_max)),
             seeds: Seeds::new(options.seed),
@@ -201,11 +206,7 @@ impl DataNode {
             let (log, watchers) = (Arc::clone(&tenants.process.log), Arc::clone(&tenants.services.watchers));
             observe_all(log, watchers, move || tenants.process.clock.boot(), every)
         });
-        let bytes_max = options.tenants_memory_bytes_max;
-        for_children.run(
-            &tenants,
-            move |tenants| async move { tenants.limit_memory(bytes_max).await },
-        );
+        for_watch.run(&tenants, |tenants| async move { tenants.watch().await });
         let (entrances, id) = (Entrances::default(), ForwarderId(options.seed));
         let gateway = Arc::new(Gateway::new(
             runtime,
@@ -231,7 +232,7 @@ impl DataNode {
             removal_timeout: REMOVAL_TIMEOUT,
             gateway,
             probes: Probes::default(),
-            _services: [for_data, for_leases, for_clients, for_children],
+            _services: [for_data, for_leases, for_clients, for_children, for_watch],
         })
     }
 

@@ -13,15 +13,23 @@ use tenure_log::Log;
 use tenure_tenant::Parts;
 use tenure_tenant::messages::Settings;
 use tenure_tenant::process::{Clocks, Pools, Seeds};
-use tenure_types::StreamId;
+use tenure_types::{StreamId, TenantId};
 use tokio::runtime::Handle;
-use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+/// Maximum interval between looks at a child that was killed.
+const END_INTERVAL_MAX: Duration = Duration::from_millis(20);
 
 /// Starter of child processes.
 pub trait Launcher: Send + Sync {
-    /// Starts a program, which gets nothing but this socket, and ends with the node. Is always called on one thread, which lasts as long as
-    /// the node. May block for a moment.
-    fn launch(&self, program: Program, socket: UnixStream) -> io::Result<Arc<dyn Child>>;
+    /// Starts a program for a tenant. It gets nothing but this socket, and ends with the node. Is always called on one thread, which lasts as
+    /// long as the node. May block for a moment.
+    fn launch(&self, program: Program, tenant: TenantId, socket: UnixStream) -> io::Result<Arc<dyn Child>>;
+
+    /// Returns the memory that the machine or pod has left, in bytes.
+    fn available_bytes(&self) -> u64 {
+        u64::MAX
+    }
 }
 
 /// Program of a child process.
@@ -38,11 +46,50 @@ pub enum Program {
 
 /// Child process.
 pub trait Child: Send + Sync {
-    /// Returns the memory that only this process holds, in bytes. 0 if that is unknown.
-    fn memory_bytes(&self) -> u64;
+    /// Returns its use of the machine. 0 where that is unknown.
+    fn usage(&self) -> Usage {
+        Usage::default()
+    }
 
-    /// Kills the process unless it has ended, and blocks until it has freed its memory.
-    fn end(&self) -> io::Result<ExitStatus>;
+    /// Has the kernel hold these bounds, as far as it can.
+    fn bound(&self, _bounds: Bounds) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Kills the process unless it has ended. Returns `None` until it has freed its memory. Fails with [`io::ErrorKind::OutOfMemory`] if it
+    /// was a tenant that the kernel is known to have killed for its memory.
+    fn end(&self) -> io::Result<Option<ExitStatus>>;
+}
+
+/// Use of the machine by a process.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// Memory that it holds, without the pages of files.
+    pub memory_bytes: u64,
+    /// Number of its threads.
+    pub threads: usize,
+}
+
+/// Bounds of a tenant's process and its compilers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Bounds {
+    /// Memory that is reserved for its replicas that are awake, or was a moment ago.
+    pub reserved_bytes: u64,
+    /// Memory beyond which it is ended.
+    pub memory_bytes_max: u64,
+    /// Maximum number of threads.
+    pub threads_max: usize,
+}
+
+/// Memory for the processes of tenants.
+#[derive(Debug, Clone, Copy)]
+pub struct Memory {
+    /// Memory that a tenant may hold besides twice its reservation.
+    pub allowance_bytes: u64,
+    /// Maximum memory of all tenants together. Above it, the one that is furthest beyond its reservation is ended.
+    pub tenants_bytes_max: u64,
+    /// Memory that the machine or pod has to keep free. Otherwise that tenant is ended, too, if it is at least so far beyond.
+    pub spare_bytes: u64,
 }
 
 /// Launcher that runs tenants as threads of this process, and so isolates nothing. For a node of one person, and for tests.
@@ -52,7 +99,7 @@ pub struct InProcess(pub Parts);
 struct Threads(UnixStream);
 
 impl Launcher for InProcess {
-    fn launch(&self, program: Program, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
+    fn launch(&self, program: Program, _: TenantId, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
         if program != Program::Tenant {
             return Err(io::ErrorKind::Unsupported.into());
         }
@@ -63,12 +110,8 @@ impl Launcher for InProcess {
 }
 
 impl Child for Threads {
-    fn memory_bytes(&self) -> u64 {
-        0
-    }
-
-    fn end(&self) -> io::Result<ExitStatus> {
-        self.0.shutdown(Shutdown::Both).map(|()| ExitStatus::default())
+    fn end(&self) -> io::Result<Option<ExitStatus>> {
+        self.0.shutdown(Shutdown::Both).map(|()| Some(ExitStatus::default()))
     }
 }
 
@@ -80,6 +123,7 @@ pub(crate) struct Process {
     pub(crate) settings: Settings,
     /// Time after which a tenant that is stuck is ended.
     pub(crate) end_after: Duration,
+    pub(crate) memory: Memory,
     pub(crate) clock: Arc<Clocks>,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) snapshots: Option<ServeSnapshot>,
@@ -88,6 +132,8 @@ pub(crate) struct Process {
     pub(crate) for_log: Handle,
     /// Thread that starts children, and reads snapshots for them.
     pub(crate) for_children: Handle,
+    /// Thread that measures children, and ends them.
+    pub(crate) for_watch: Handle,
     /// Forwarded connections.
     pub(crate) pools: Pools,
     /// Connections that have not logged in, on all ports and in all processes, by source address.
@@ -96,20 +142,38 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) async fn launch(&self, program: Program, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
+    pub(crate) async fn launch(
+        &self,
+        program: Program,
+        tenant: TenantId,
+        socket: UnixStream,
+    ) -> io::Result<Arc<dyn Child>> {
         let launcher = Arc::clone(&self.launcher);
-        (self.for_children.spawn(async move { launcher.launch(program, socket) })).await?
+        (self
+            .for_children
+            .spawn(async move { launcher.launch(program, tenant, socket) }))
+        .await?
+    }
+
+    /// Ends a child, and waits for that. Starts no thread, because the child may have left the machine none.
+    pub(crate) async fn end(&self, child: Arc<dyn Child>) -> io::Result<ExitStatus> {
+        let ending = async move {
+            let mut pause = Duration::from_millis(1);
+            loop {
+                if let Some(status) = child.end()? {
+                    return Ok(status);
+                }
+                sleep(pause).await;
+                pause = END_INTERVAL_MAX.min(pause * 2);
+            }
+        };
+        self.for_watch.spawn(ending).await?
     }
 
     /// Returns the interval between two ticks of the tenants.
     pub(crate) fn tick_interval(&self) -> Duration {
         self.settings.lease.as_duration() / 6
     }
-}
-
-/// Ends a child, and waits for that.
-pub(crate) async fn end(child: Arc<dyn Child>) -> io::Result<ExitStatus> {
-    spawn_blocking(move || child.end()).await?
 }
 
 impl fmt::Debug for Process {

@@ -12,11 +12,11 @@ mod compilers;
 mod inbox;
 mod link;
 mod log_calls;
-mod memory;
 mod renewals;
 mod strangers;
 mod supervisor;
 mod users_lease;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -27,7 +27,8 @@ use futures::future::join_all;
 use tenure_tenant::UsersLease;
 use tenure_tenant::messages::{Amounts, Order, Platform};
 use tenure_types::{StreamId, TenantId, TenantLoad};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
+use tokio::sync::watch::{Receiver, Sender};
 
 pub(crate) use self::inbox::Services;
 pub(crate) use self::link::{Confirmed, Ended, Ending, Link, MeasuredShard, MeasuredTenant, Running};
@@ -47,7 +48,7 @@ pub(crate) struct Tenants {
     pub(crate) services: Arc<Services>,
     /// Original of the lease of which each tenant has a copy. Changed while `all` is locked, like `platform`.
     pub(crate) users_lease: UsersLease,
-    platform: watch::Sender<Arc<Platform>>,
+    platform: Sender<Arc<Platform>>,
     all: Mutex<All>,
 }
 
@@ -85,7 +86,7 @@ impl Tenants {
             process: Arc::new(process),
             services: Arc::new(services),
             users_lease: UsersLease::default(),
-            platform: watch::Sender::default(),
+            platform: Sender::default(),
             all: Mutex::new(all),
         })
     }
@@ -129,7 +130,7 @@ impl Tenants {
     }
 
     /// Returns the facts about the platform, as they change.
-    pub(crate) fn platform(&self) -> watch::Receiver<Arc<Platform>> {
+    pub(crate) fn platform(&self) -> Receiver<Arc<Platform>> {
         self.platform.subscribe()
     }
 

@@ -70,7 +70,7 @@ mod worker;
 pub use batches::Batches;
 pub use commands::{VOCABULARY, waits};
 pub use node::{LeaseState, UsersLease};
-pub use program::{Parts, run};
+pub use program::{Parts, run, threads_max};
 pub use tls::{UnusableCertificate, check_certificate};
 
 /// Redis version that clients are told: the one whose commands are supported.

@@ -3,6 +3,7 @@
 //! the format of snapshots, and limits of the process.
 
 use std::io;
+use std::num::NonZeroUsize;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use crate::process::{PluginHostFactory, Process, Seeds};
 use crate::remote::{LogLink, RemoteSnapshots};
 use crate::snapshots::ReadSnapshot;
 use crate::tenant::Tenant;
+use crate::worker::HELPERS_MAX;
 
 /// Parts of a tenant's process that don't come from its node.
 #[derive(Clone)]
@@ -32,6 +34,12 @@ pub struct Parts {
     pub compiler: Option<Arc<dyn Compiler>>,
     /// Source of the compiler of plugins.
     pub plugin_host: PluginHostFactory,
+}
+
+/// Returns a number of threads that a tenant and its compilers never reach: besides helpers, those of the allocator, the plugins and the
+/// compilers.
+pub const fn threads_max(workers: NonZeroUsize) -> usize {
+    32 + workers.get() * (HELPERS_MAX + 16)
 }
 
 /// Runs a tenant until its node closes the socket, or ends. The caller should then end the process.

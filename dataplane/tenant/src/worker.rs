@@ -46,6 +46,9 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Stack size of a worker. A guest may use 512 KiB of it, in addition to its callers.
 const STACK_BYTES: usize = 4 << 20;
 
+/// Maximum number of threads on which a worker loads snapshots, moves keys between shards, and looks names up.
+pub(crate) const HELPERS_MAX: usize = 32;
+
 /// State that the workers of a tenant share.
 pub(crate) struct Shared {
     pub(crate) id: TenantId,
@@ -196,6 +199,7 @@ fn runtime(pulse: &Arc<Pulse>) -> io::Result<Runtime> {
     let (parks, wakes) = (Arc::clone(pulse), Arc::clone(pulse));
     Builder::new_current_thread()
         .enable_all()
+        .max_blocking_threads(HELPERS_MAX)
         .on_thread_park(move || parks.set_awake(false))
         .on_thread_unpark(move || wakes.set_awake(true))
         .build()

@@ -346,7 +346,8 @@ def certificates_renew():
 def doctor_names_the_fix():
     machines, url, _ = three_machines()
     m1, m2, m3 = machines
-    m1.run("tenure doctor", "no problem was found")
+    # With version 1 of cgroups, systemd delegates none.
+    m1.run("tenure doctor", "no problem was found", "bounded by resource limits", "has no cgroups for its tenants")
     m2.run("tenure doctor", "no problem was found", "not checked without an API key")
     restart = "systemctl restart --no-block tenure@{}".format
     skewed = "/etc/systemd/system/tenure@snapshot.service.d/skewed.conf"

@@ -12,7 +12,9 @@ use std::process::{self, Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use tenure_server::Usage;
 
+use crate::cgroups::field;
 use crate::confine::THIS_PROGRAM;
 
 /// Children of this process that run. Clones share them.
@@ -25,16 +27,16 @@ pub(crate) struct Watched {
     pub(crate) id: u32,
     /// Value of the label `thread` for its processor time.
     pub(crate) label: &'static str,
-    /// Its file `statm`, which stays open because it is read often.
-    sizes: Option<File>,
+    /// Its file `status`, which stays open because it is read often.
+    status: Option<File>,
 }
 
 impl Children {
     /// Counts a child from now on.
     pub(crate) fn watch(&self, id: u32, label: &'static str) -> Arc<Watched> {
-        let sizes = File::open(format!("/proc/{id}/statm")).ok();
+        let status = File::open(format!("/proc/{id}/status")).ok();
         let (watched, mut all) = (
-            Arc::new(Watched { id, label, sizes }),
+            Arc::new(Watched { id, label, status }),
             self.0.lock().unwrap_or_else(PoisonError::into_inner),
         );
         all.retain(|child| child.strong_count() > 0);
@@ -49,21 +51,27 @@ impl Children {
 }
 
 impl Watched {
-    /// Returns its resident memory without the pages of files, such as this program, in bytes. 0 if that is unknown.
-    pub(crate) fn memory_bytes(&self) -> u64 {
-        let read = || {
-            let mut text = [0; 128];
-            let length = self.sizes.as_ref()?.read_at(&mut text, 0).ok()?;
-            // proc_pid_statm(5): size, resident and shared pages.
-            let mut pages = str::from_utf8(&text[..length])
-                .ok()?
-                .split(' ')
-                .skip(1)
-                .map(str::parse::<u64>);
-            pages.next()?.ok()?.checked_sub(pages.next()?.ok()?)
-        };
-        read().unwrap_or(0) * rustix::param::page_size() as u64
+    /// Returns its use of the machine. 0 where that is unknown.
+    pub(crate) fn usage(&self) -> Usage {
+        let mut text = [0; 16 << 10];
+        let length = self.status.as_ref().and_then(|file| file.read_at(&mut text, 0).ok());
+        let status = String::from_utf8_lossy(&text[..length.unwrap_or(0)]);
+        usage(&status).unwrap_or_default()
     }
+
+    /// Whether its first thread has ended. The kernel then shows none of its memory, even if other threads go on.
+    pub(crate) fn is_zombie(&self) -> bool {
+        fs::read_to_string(format!("/proc/{}/status", self.id)).is_ok_and(|status| status.contains("\nState:\tZ"))
+    }
+}
+
+/// Reads a text as in `proc_pid_status(5)`. Memory includes shared mappings, page tables and swap, but no pages of files, such as this program.
+fn usage(status: &str) -> Option<Usage> {
+    let kinds = ["RssAnon:", "RssShmem:", "VmPTE:", "VmSwap:"];
+    Some(Usage {
+        memory_bytes: kinds.iter().filter_map(|kind| field(status, kind)).sum::<u64>() << 10,
+        threads: field(status, "Threads:")?.try_into().ok()?,
+    })
 }
 
 /// Returns the command that runs a subcommand of [`Child`](crate::Child) on a socket. The child dies when the thread ends that starts it.
@@ -95,4 +103,16 @@ pub(crate) fn begin(name: &str) -> io::Result<UnixStream> {
         signal_hook::flag::register(signal, Arc::default())?;
     }
     Ok(io::stdin().as_fd().try_clone_to_owned()?.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_memory_counts_that_the_kernel_cannot_drop() {
+        let status = "Name:\tThreads: 1\nRssAnon:\t   1 kB\nRssFile:\t   2 kB\nRssShmem:\t   4 kB\nVmPTE:\t 8 kB\nVmSwap:\t16 kB\nThreads:\t7\n";
+        let (memory_bytes, threads) = (29 << 10, 7);
+        assert_eq!(usage(status), Some(Usage { memory_bytes, threads }));
+    }
 }

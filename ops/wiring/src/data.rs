@@ -6,6 +6,9 @@
 pub(super) mod config;
 mod control;
 pub(super) mod health;
+mod launcher;
+#[cfg(debug_assertions)]
+mod mischief;
 pub(super) mod script_compiler;
 mod surroundings;
 pub(super) mod tenant_process;
@@ -29,15 +32,15 @@ use tenure_program::machine_clock::MachineClock;
 use tenure_program::parent::DieWithParent;
 use tenure_program::runtime;
 use tenure_program::stop_signals::StopSignals;
-use tenure_server::{Control, DataNode, DataNodeOptions, LogFactory, ServeSnapshot, StartError};
+use tenure_server::{Control, DataNode, DataNodeOptions, LogFactory, Memory, ServeSnapshot, StartError};
 use tenure_types::{LeaseLength, NodeId};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tracing::info;
 
 use self::config::{Config, Profile};
+use self::launcher::Processes;
 use self::surroundings::{LogContact, follow_settings};
-use self::tenant_process::Processes;
 use crate::log_client::{addresses, no_client};
 use crate::metrics_port::{MetricsPort, Problem};
 use crate::platform_settings::PlatformSettings;
@@ -52,6 +55,9 @@ pub const LEASE_FAST: LeaseLength = LeaseLength::from_millis(1200).unwrap();
 /// the log and for metrics. The reserve is an eighth of the limit, within these bounds.
 const RESERVED_FILES_MIN: usize = 256;
 const RESERVED_FILES_MAX: usize = 16_384;
+
+/// Part of a tenant's allowance that is for the compilers of its scripts and plugins. The rest is for its connections and its writes in flight.
+const HELPERS_BYTES: u64 = 768 << 20;
 
 #[derive(Args)]
 #[command(after_long_help = config::example())]
@@ -116,11 +122,9 @@ async fn run_node(
     let current = store.subscribe();
     let snapshots: ServeSnapshot = Arc::new(move |stream, socket| current.borrow().serve_newest(stream, socket));
     let options = options(config, node, open_files_max);
-    let processes = Arc::new(Processes {
-        children: metrics_port.children().clone(),
-        log_format: config.log_format,
-        workers: config.workers,
-    });
+    let (processes, protection) = Processes::new(config, options.memory, metrics_port.children().clone());
+    process.set_protection(protection);
+    let processes = Arc::new(processes);
     let data_node = DataNode::start(options, Arc::new(MachineClock), log, Some(snapshots), processes);
     let data_node = data_node.map_err(not_started)?;
     register_metrics(&metrics_port, &data_node, &control).or_hint(DEFECT)?;
@@ -178,8 +182,13 @@ fn options(config: &Config, node: NodeId, open_files_max: usize) -> DataNodeOpti
             - (open_files_max / 8).clamp(RESERVED_FILES_MIN.min(open_files_max), RESERVED_FILES_MAX),
         clients_memory_bytes_max: usize::try_from(usable_bytes / 8).unwrap_or(usize::MAX),
         memory_bytes: config.control.memory_bytes,
-        // The last sixteenth is for the node itself, and for the time until a tenant has freed its memory.
-        tenants_memory_bytes_max: offered_bytes.min(usable_bytes / 16 * 13) + usable_bytes / 8,
+        memory: Memory {
+            allowance_bytes: (config.mischief())
+                .map_or(usable_bytes / 16 * 3 + HELPERS_BYTES, |test| test.allowance_bytes),
+            // The last sixteenth is for the node itself, and for the time until a tenant has freed its memory.
+            tenants_bytes_max: offered_bytes.min(usable_bytes / 16 * 13) + usable_bytes / 8,
+            spare_bytes: (usable_bytes / 16).min(1 << 30),
+        },
         listen: config.control.listen,
         zone: Arc::from(config.control.zone.as_str()),
         reply_deadline: Duration::from_millis(config.reply_deadline_millis.get()),

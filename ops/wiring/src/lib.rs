@@ -2,6 +2,7 @@
 //! Each reads its files, opens its ports, and passes them to the package that does the work. The other files here are
 //! used by several servers.
 
+mod cgroups;
 mod children;
 mod confine;
 mod control;

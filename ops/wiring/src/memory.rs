@@ -1,55 +1,91 @@
 //! Memory that this process may use: that of the machine, or less if a cgroup limits it, as in a container or a unit of systemd.
-//! Supports both versions of cgroups at their usual place. Limits of processors need no code: `available_parallelism` respects them.
+//! Limits of processors need no code: `available_parallelism` respects them.
 
 use std::fs;
-use std::path::Path;
+use std::path::PathBuf;
+
+use crate::cgroups::{Membership, Version, field, number};
+
+/// Lowest limit of this process' cgroup and its ancestors.
+#[derive(Debug)]
+pub(crate) struct Limit {
+    pub(crate) bytes: u64,
+    version: Version,
+    folder: PathBuf,
+}
 
 /// Returns the memory that this process may use, in bytes.
-pub(super) fn usable_bytes() -> u64 {
+pub(crate) fn usable_bytes() -> u64 {
+    Limit::own().map_or_else(machine_bytes, |limit| limit.bytes.min(machine_bytes()))
+}
+
+/// Returns the memory that can still be taken, from the machine and below this limit, in bytes. Pages of files count as free.
+pub(crate) fn available_bytes(limit: Option<&Limit>) -> u64 {
+    let of_machine = || Some(field(&fs::read_to_string("/proc/meminfo").ok()?, "MemAvailable:")? << 10);
+    let known = [of_machine(), limit.and_then(Limit::available_bytes)];
+    known.into_iter().flatten().min().unwrap_or(u64::MAX)
+}
+
+fn machine_bytes() -> u64 {
     let machine = rustix::system::sysinfo();
-    let machine = machine.totalram.saturating_mul(u64::from(machine.mem_unit));
-    limit_bytes().map_or(machine, |limit| limit.min(machine))
+    machine.totalram.saturating_mul(u64::from(machine.mem_unit))
 }
 
-/// Returns the limit of this process' cgroups, in bytes.
-pub(super) fn limit_bytes() -> Option<u64> {
-    lowest_limit(
-        &fs::read_to_string("/proc/self/cgroup").ok()?,
-        Path::new("/sys/fs/cgroup"),
-    )
-}
+impl Limit {
+    /// Returns the limit, if there is one.
+    pub(crate) fn own() -> Option<Self> {
+        // Version 1 has a huge number for none.
+        Self::of(&Membership::own("memory")?).filter(|limit| limit.bytes < 1 << 62)
+    }
 
-/// Returns the lowest limit of the cgroups in `memberships` and their ancestors. A container may see its own cgroup as the root, whatever
-/// path it has.
-fn lowest_limit(memberships: &str, mount: &Path) -> Option<u64> {
-    let limits = memberships.lines().filter_map(|line| {
-        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let (root, files) = match controllers {
-            "" => (mount.to_owned(), &["memory.max", "memory.high"][..]),
-            _ if controllers.split(',').any(|name| name == "memory") => {
-                (mount.join("memory"), &["memory.limit_in_bytes"][..])
-            }
-            _ => return None,
+    fn of(membership: &Membership) -> Option<Self> {
+        let (version, mut limits) = (membership.version, Vec::new());
+        let files = match version {
+            Version::V1 => &["memory.limit_in_bytes"][..],
+            Version::V2 => &["memory.max", "memory.high"],
         };
-        let groups = Path::new(path.trim_start_matches('/')).ancestors();
-        let files = groups.flat_map(|group| std::iter::repeat(root.join(group)).zip(files));
-        let files = files.map(|(group, file)| group.join(file));
-        // `max` is no number.
-        files
-            .filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok())
-            .min()
-    });
-    limits.min()
+        for folder in membership.ancestors() {
+            // `max` is no number.
+            let bytes = files.iter().filter_map(|file| number(folder.join(file))).min();
+            limits.extend(bytes.map(|bytes| Self { bytes, version, folder }));
+        }
+        limits.into_iter().min_by_key(|limit| limit.bytes)
+    }
+
+    fn available_bytes(&self) -> Option<u64> {
+        let (used, files) = match self.version {
+            Version::V1 => ("memory.usage_in_bytes", ["total_active_file", "total_inactive_file"]),
+            Version::V2 => ("memory.current", ["active_file", "inactive_file"]),
+        };
+        let kinds = fs::read_to_string(self.folder.join("memory.stat")).ok()?;
+        let of_files: u64 = files.iter().filter_map(|name| field(&kinds, name)).sum();
+        Some((self.bytes + of_files).saturating_sub(number(self.folder.join(used))?))
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use tempfile::TempDir;
+
     use super::*;
+
+    fn mount(files: &[(&str, &str)]) -> TempDir {
+        let mount = tempfile::tempdir().unwrap();
+        for (file, content) in files {
+            let path = mount.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, format!("{content}\n")).unwrap();
+        }
+        mount
+    }
+
+    fn limit(memberships: &str, mount: &TempDir) -> Option<Limit> {
+        Limit::of(&Membership::find(memberships, mount.path(), "memory").unwrap())
+    }
 
     #[test]
     fn the_lowest_limit_on_the_way_to_the_root_counts() {
-        let mount = tempfile::tempdir().unwrap();
-        for (file, limit) in [
+        let mount = mount(&[
             ("pods/memory.max", "3000"),
             ("pods/a/memory.max", "max"),
             ("pods/b/memory.max", "2000"),
@@ -57,11 +93,7 @@ mod tests {
             ("free/memory.max", "max"),
             ("memory/memory.limit_in_bytes", "9000"),
             ("memory/a/memory.limit_in_bytes", "4000"),
-        ] {
-            let path = mount.path().join(file);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, format!("{limit}\n")).unwrap();
-        }
+        ]);
         for (memberships, expected) in [
             ("0::/pods/a", Some(3000)),
             ("0::/pods/b", Some(2000)),
@@ -70,7 +102,33 @@ mod tests {
             ("5:cpu,cpuacct:/b\n4:memory:/a\n0::/", Some(4000)),
             ("4:memory:/docker/not-visible", Some(9000)),
         ] {
-            assert_eq!(lowest_limit(memberships, mount.path()), expected, "{memberships}");
+            let found = limit(memberships, &mount).map(|limit| limit.bytes);
+            assert_eq!(found, expected, "{memberships}");
+        }
+    }
+
+    #[test]
+    fn pages_of_files_count_as_available() {
+        let mount = mount(&[
+            ("pod/memory.max", "1000"),
+            ("pod/memory.current", "900"),
+            (
+                "pod/memory.stat",
+                "anon 600\nshmem 50\ninactive_file 200\nactive_file 30",
+            ),
+            ("memory/memory.limit_in_bytes", "1000"),
+            ("memory/memory.usage_in_bytes", "900"),
+            (
+                "memory/memory.stat",
+                "active_file 1\ntotal_inactive_file 200\ntotal_active_file 30",
+            ),
+        ]);
+        for memberships in ["0::/pod/node", "4:memory:/"] {
+            assert_eq!(
+                available_bytes(limit(memberships, &mount).as_ref()),
+                330,
+                "{memberships}"
+            );
         }
     }
 }

@@ -188,7 +188,13 @@ fn register_process_metrics(
         children.clone(),
         "Memory that the child processes hold, without the pages of files.",
     );
-    let bytes = move || children.list().iter().map(|child| child.memory_bytes()).sum::<u64>() as f64;
+    let bytes = move || {
+        children
+            .list()
+            .iter()
+            .map(|child| child.usage().memory_bytes)
+            .sum::<u64>() as f64
+    };
     registry.register(Box::new(PullingGauge::new(
         "tenure_children_memory_bytes",
         help,

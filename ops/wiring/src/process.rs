@@ -14,7 +14,7 @@ use tenure_program::failure::Failure;
 use tenure_program::machine_clock::MachineClock;
 use tenure_program::ready_line;
 use tenure_program::version::VERSION;
-use tenure_types::{Clock, ProcessReport, StoreSeen};
+use tenure_types::{Clock, ProcessReport, Protection, StoreSeen};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -65,6 +65,7 @@ impl Process {
             disk_bytes: 0,
             disk_free_bytes: 0,
             store: None,
+            protection: None,
         };
         let files = Files {
             data_dir: data_dir.to_owned(),
@@ -87,6 +88,11 @@ impl Process {
         if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
             warn!(%error, "could not notify systemd");
         }
+    }
+
+    /// Sets the protection of its tenants.
+    pub(super) fn set_protection(&self, protection: Protection) {
+        self.report.send_modify(|report| report.protection = Some(protection));
     }
 
     /// Sets what the process finds in the object store.

@@ -10,7 +10,7 @@ use tenure_scripts::{LARGE_BYTES, USUAL_BYTES};
 use tenure_tenant::messages::{Compilation, Reply, StartedCompiler, reply};
 
 use super::inbox::{Inbox, lock};
-use crate::process::{self, Program};
+use crate::process::Program;
 
 /// Compilers of all tenants.
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ impl Inbox {
             std::io::Result::Ok((
                 socket,
                 self.process
-                    .launch(Program::Compiler { memory_bytes }, of_child)
+                    .launch(Program::Compiler { memory_bytes }, self.tenant, of_child)
                     .await?,
             ))
         };
@@ -89,7 +89,7 @@ impl Inbox {
             end,
         }));
         let asked = asked.await;
-        if let (Ok(status), Some(asked)) = (process::end(child).await, asked) {
+        if let (Ok(status), Some(asked)) = (self.process.end(child).await, asked) {
             asked.send(status.into_raw());
         }
     }

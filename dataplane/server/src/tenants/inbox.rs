@@ -16,6 +16,7 @@ use tenure_tenant::observe::{Watcher, Watchers};
 use tenure_types::{BootTime, GroupId, Incarnation, StreamId, TenantId, TenantLoad};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::Instant;
 
 use super::compilers::Compilers;
 use super::strangers::Strangers;
@@ -23,7 +24,7 @@ use super::supervisor::{End, Failure};
 use super::{Undelivered, log_calls};
 use crate::layout::{ClusterLayout, ClusterName};
 use crate::plugins::Attached;
-use crate::process::{Child, Process};
+use crate::process::{Bounds, Child, Process, Usage};
 use crate::reports::Reports;
 use crate::room::Room;
 use crate::user_changes::UserChanges;
@@ -77,6 +78,8 @@ pub(super) struct Inbox {
     pub(super) services: Arc<Services>,
     pub(super) watcher: Arc<Watcher>,
     pub(super) child: OnceLock<Arc<dyn Child>>,
+    /// Bounds that the process has got last, and the time at which it last had their whole reservation.
+    pub(super) bounds: Mutex<Option<(Bounds, Instant)>>,
     /// Notified when the process turns out not to be only for strangers.
     pub(super) needed: Notify,
     /// Set once, when the process has to end.
@@ -156,6 +159,7 @@ impl Inbox {
             tenant_name: of.tenant_name.clone(),
             watcher: Watcher::new(&services.watchers),
             child: OnceLock::new(),
+            bounds: Mutex::default(),
             needed: Notify::new(),
             end: watch::Sender::default(),
             permits: Permits {
@@ -415,9 +419,11 @@ impl Inbox {
         lock(&self.known).silent_ticks > SILENT_TICKS_MAX
     }
 
-    /// Returns the memory of the process, and what the node holds for it.
-    pub(super) fn memory_bytes(&self) -> u64 {
-        self.child.get().map_or(0, |child| child.memory_bytes()) + self.unread_bytes.load(Ordering::Relaxed)
+    /// Returns the usage of the process, with the memory that the node holds for it.
+    pub(super) fn usage(&self) -> Usage {
+        let mut usage = self.child.get().map(|child| child.usage()).unwrap_or_default();
+        usage.memory_bytes += self.unread_bytes.load(Ordering::Relaxed);
+        usage
     }
 
     /// Returns the memory that is reserved for its replicas that are awake.
@@ -427,6 +433,10 @@ impl Inbox {
 
     pub(super) fn end(&self) -> Option<End> {
         self.end.borrow().clone()
+    }
+
+    pub(super) fn fail(&self, failure: Failure) {
+        self.set_end(End::Failed(failure));
     }
 
     /// Has the process ended. Only the first reason counts.

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use super::Undelivered;
 use super::inbox::{Inbox, lock};
-use super::supervisor::{End, Failure};
+use super::supervisor::End;
 use crate::layout::ClusterLayout;
 use crate::plugins::Attached;
 
@@ -188,7 +188,7 @@ impl Link {
     /// Counts an interval between ticks, and sends one unless answers of the log bring them. Ends a process that is stuck for too long.
     pub(super) fn count_tick(&self, users_lease: &UsersLease) {
         if let Some(failure) = self.inbox.count_tick() {
-            self.fail(failure);
+            self.inbox.fail(failure);
         }
         if !std::mem::take(&mut lock(&self.told).was_renewed) {
             self.tick(Vec::new(), users_lease);
@@ -210,10 +210,6 @@ impl Link {
             told.clone_from(&elsewhere);
             self.orders.send(Order::Loads(elsewhere));
         }
-    }
-
-    pub(super) fn fail(&self, failure: Failure) {
-        self.inbox.set_end(End::Failed(failure));
     }
 
     pub(super) async fn measure(&self) -> MeasuredTenant {
@@ -245,7 +241,7 @@ impl Link {
         };
         MeasuredTenant {
             name: self.inbox.tenant_name.clone(),
-            memory_bytes: self.inbox.memory_bytes(),
+            memory_bytes: self.inbox.usage().memory_bytes,
             workers,
             stuck_workers,
         }

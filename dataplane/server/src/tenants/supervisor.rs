@@ -27,7 +27,7 @@ use tracing::{debug, error};
 use super::inbox::Inbox;
 use super::{Link, Probation, Tenants, Undelivered, log_calls};
 use crate::layout::ClusterLayout;
-use crate::process::{self, Program};
+use crate::process::Program;
 use crate::task::Task;
 
 /// Limits of a tenant on its channel for notices. The measurements of a replica have a few KiB.
@@ -68,6 +68,10 @@ pub(crate) enum Failure {
     Unremoved,
     #[error("the node lacked memory, and it held {} MiB more than is reserved for it", excess_bytes >> 20)]
     Memory { excess_bytes: u64 },
+    #[error("it ran out of memory, of which it may have {} MiB on this node", memory_bytes_max >> 20)]
+    OutOfMemory { memory_bytes_max: u64 },
+    #[error("it had {0} threads, and needs only a few")]
+    Threads(usize),
 }
 
 /// Recent failures of a tenant's processes.
@@ -87,9 +91,9 @@ impl Failure {
 
     const fn kind(&self) -> usize {
         match self {
-            Self::Crashed(_) => 0,
+            Self::Crashed(_) | Self::Threads(_) => 0,
             Self::Stuck | Self::Unremoved => 1,
-            Self::Memory { .. } => 2,
+            Self::Memory { .. } | Self::OutOfMemory { .. } => 2,
         }
     }
 }
@@ -169,19 +173,24 @@ impl Supervisor {
     ) {
         let inbox = Arc::clone(&self.inbox);
         // 1. Run the process until it has to end. 2. Kill it, and wait until it is gone. 3. Note why. 4. End its replicas.
-        let crash = match inbox.process.launch(Program::Tenant, socket).await {
+        let failure = match inbox.process.launch(Program::Tenant, inbox.tenant, socket).await {
             Ok(child) => {
                 let child = Arc::clone(inbox.child.get_or_init(|| child));
+                // Until it is served, it has got no data, no code and no client of its tenant.
+                inbox.bound(None);
                 let closed = self.serve(logs, &orders, &mut probation).await;
-                match (closed, process::end(child).await) {
-                    (None, _) => String::new(),
-                    (Some(Closed::ByPeer), Ok(status)) => status.to_string(),
-                    (Some(closed), _) => error_chain(&closed),
+                match (closed, inbox.process.end(child).await) {
+                    (None, _) => Failure::Crashed(String::new()),
+                    (_, Err(error)) if error.kind() == io::ErrorKind::OutOfMemory => Failure::OutOfMemory {
+                        memory_bytes_max: inbox.bounds().map_or(0, |bounds| bounds.memory_bytes_max),
+                    },
+                    (Some(Closed::ByPeer), Ok(status)) => Failure::Crashed(status.to_string()),
+                    (Some(closed), _) => Failure::Crashed(error_chain(&closed)),
                 }
             }
-            Err(error) => format!("it could not be started: {error}"),
+            Err(error) => Failure::Crashed(format!("it could not be started: {error}")),
         };
-        inbox.set_end(End::Failed(Failure::Crashed(crash)));
+        inbox.fail(failure);
         let (tenant, end) = (&inbox.tenant_name, inbox.end().unwrap_or(End::Unneeded));
         if let Some(tenants) = self.tenants.upgrade() {
             let mut all = tenants.lock();

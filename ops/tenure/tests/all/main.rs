@@ -60,6 +60,8 @@ mod sleep;
 mod snapshots;
 mod stable_url;
 mod streams;
+#[cfg(debug_assertions)]
+mod tenant_bounds;
 mod tenant_processes;
 mod top;
 mod usage;

@@ -29,6 +29,7 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   profile = "conservative"            # or "fast": quicker failover, for machines that never stall
   reply_deadline_millis = 10000       # a reply that waits longer for the log closes its connection
   log_format = "text"                 # or "json"
+  # cgroup = true                     # the node's cgroup is its own, and it makes one for each tenant there
   # listen_health = "0.0.0.0:7430"    # HTTP for load balancers: 200 while the node should get clients, else 503
 
   [control]
@@ -92,9 +93,23 @@ pub(crate) struct Config {
     pub(super) snapshots: Option<SnapshotStoreText>,
     /// Address of the health port for load balancers, which speaks HTTP without TLS. Default none. Since 0.1.
     pub(super) listen_health: Option<SocketAddr>,
+    /// Whether the node's cgroup is delegated to it, with the controllers memory, cpu and pids. Then each tenant gets a cgroup below it. Our
+    /// unit of systemd sets this. Default false. Since 0.2.
+    #[serde(default)]
+    pub(super) cgroup: bool,
+    /// Test that takes the processes of tenants over. The key exists only in debug builds.
+    #[cfg(debug_assertions)]
+    mischief: Option<Mischief>,
     /// Engine version that the node pretends to have, for tests of upgrades. The key exists only in debug builds.
     #[cfg(debug_assertions)]
     pretended_engine: Option<u16>,
+}
+
+/// Socket of a test, and a small allowance that a tenant soon exceeds.
+#[derive(Debug, Deserialize)]
+pub(super) struct Mischief {
+    pub(super) socket: String,
+    pub(super) allowance_bytes: u64,
 }
 
 /// Profile of the timers.
@@ -144,6 +159,15 @@ impl Config {
             address: None,
             metrics: self.metrics.as_ref().map(|metrics| metrics.listen),
         }
+    }
+
+    /// Returns the test that takes the processes of tenants over.
+    pub(super) fn mischief(&self) -> Option<&Mischief> {
+        #[cfg(debug_assertions)]
+        if let Some(mischief) = &self.mischief {
+            return Some(mischief);
+        }
+        None
     }
 
     /// Returns the pretended engine version, or `None` for the node's own.

@@ -86,7 +86,10 @@ impl TryFrom<ControlText> for ControlPlane {
             Host::Name(_) => Ipv4Addr::UNSPECIFIED.into(),
         });
         let memory_bytes = text.memory_bytes.map_or_else(default_memory_bytes, NonZeroU64::get);
-        if let Some(limit) = memory::limit_bytes().filter(|limit| *limit < memory_bytes) {
+        if let Some(limit) = memory::Limit::own()
+            .map(|limit| limit.bytes)
+            .filter(|limit| *limit < memory_bytes)
+        {
             return Err(format!(
                 "memory_bytes is above the limit of this process' cgroup, {limit} bytes: lower it, or leave it out"
             ));

@@ -1,11 +1,8 @@
 //! `tenure tenant-process`: runs the replicas of one tenant. Data nodes run it; it is not meant for people.
-//! Also starts it, and the compilers of its scripts. It gets no configuration, no credentials and no environment, only a socket to its node.
+//! It gets no configuration, no credentials and no environment, only a socket to its node.
 
-use std::num::NonZeroUsize;
 use std::os::unix::net::UnixStream;
-use std::process::{self, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::{env, io};
+use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
@@ -15,69 +12,24 @@ use tenure_plugin_host::PluginHost;
 use tenure_program::failure::{DEFECT, Failure, OrHint};
 use tenure_program::machine_clock::MachineClock;
 use tenure_program::parent::DieWithParent;
-use tenure_server::{Child, Launcher, Program};
 use tenure_snapshots::{LoadError, Loaded, Manifest};
 use tenure_tenant::Parts;
 use tenure_tenant::process::{Reading, Snapshot, SnapshotsError, TooLarge};
 
-use crate::children::{self, Children, Watched};
-use crate::logging::{self, FILTER_VARIABLE, LogFormat};
+use crate::children;
+use crate::logging::{self, LogFormat};
 
 #[derive(Args)]
 pub struct Arguments {
     /// Log as JSON.
     #[arg(long)]
     json: bool,
+    /// Socket of a test, which takes the process over.
+    #[cfg(debug_assertions)]
+    #[arg(long)]
+    mischief: Option<String>,
     #[command(flatten)]
     parent: DieWithParent,
-}
-
-/// Starter of the children of a data node.
-pub(super) struct Processes {
-    pub(super) children: Children,
-    pub(super) log_format: LogFormat,
-    pub(super) workers: NonZeroUsize,
-}
-
-struct Running {
-    child: Mutex<process::Child>,
-    watched: Arc<Watched>,
-}
-
-impl Launcher for Processes {
-    fn launch(&self, program: Program, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
-        let (mut command, label) = match program {
-            Program::Tenant => {
-                let mut command = children::command(&["tenant-process"], socket);
-                command.args((self.log_format == LogFormat::Json).then_some("--json"));
-                let kept = [FILTER_VARIABLE, "RUST_BACKTRACE"].map(|name| Some((name, env::var_os(name)?)));
-                command.envs(kept.into_iter().flatten()).stderr(Stdio::inherit());
-                // Each arena of jemalloc costs an idle tenant memory and a thread. Only workers allocate much.
-                command.env("_RJEM_MALLOC_CONF", format!("narenas:{}", self.workers));
-                (command, "worker")
-            }
-            Program::Compiler { memory_bytes } => (
-                children::command(&["script-compiler", &memory_bytes.to_string()], socket),
-                "compiler",
-            ),
-        };
-        let child = command.spawn()?;
-        let watched = self.children.watch(child.id(), label);
-        let child = Mutex::new(child);
-        Ok(Arc::new(Running { child, watched }))
-    }
-}
-
-impl Child for Running {
-    fn memory_bytes(&self) -> u64 {
-        self.watched.memory_bytes()
-    }
-
-    fn end(&self) -> io::Result<ExitStatus> {
-        let mut child = self.child.lock().unwrap_or_else(PoisonError::into_inner);
-        child.kill()?;
-        child.wait()
-    }
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -87,6 +39,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     } else {
         LogFormat::Text
     })?;
+    #[cfg(debug_assertions)]
+    if let Some(socket) = &arguments.mischief {
+        super::mischief::start(socket).or_hint(DEFECT)?;
+    }
     let parts = Parts {
         clock: Arc::new(MachineClock),
         read_snapshot: Some(Arc::new(read_snapshot)),

@@ -28,21 +28,17 @@ struct Impostor(Mutex<Option<oneshot::Sender<UnixStream>>>, InProcess);
 struct Nobody;
 
 impl Launcher for Impostor {
-    fn launch(&self, program: Program, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
+    fn launch(&self, program: Program, tenant: TenantId, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
         match self.0.lock().unwrap().take() {
             Some(test) => Ok(test.send(socket).map(|()| Arc::new(Nobody)).unwrap()),
-            None => self.1.launch(program, socket),
+            None => self.1.launch(program, tenant, socket),
         }
     }
 }
 
 impl Child for Nobody {
-    fn memory_bytes(&self) -> u64 {
-        0
-    }
-
-    fn end(&self) -> io::Result<ExitStatus> {
-        Ok(ExitStatus::default())
+    fn end(&self) -> io::Result<Option<ExitStatus>> {
+        Ok(Some(ExitStatus::default()))
     }
 }
 

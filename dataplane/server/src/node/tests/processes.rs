@@ -10,7 +10,7 @@ use super::sleep::sleepy;
 use super::*;
 use crate::layout::Users;
 use crate::tenants::STRANGERS_MAX;
-use crate::{Child, Program};
+use crate::{Bounds, Child, Memory, Program, Usage};
 
 /// Launcher that lets a test see, end and inflate the tenants.
 struct Watching {
@@ -18,22 +18,27 @@ struct Watching {
     is_broken: AtomicBool,
     children: Mutex<Vec<Arc<Seen>>>,
     running_max: AtomicU64,
+    available_bytes: AtomicU64,
 }
 
 struct Seen {
     child: Arc<dyn Child>,
-    memory_bytes: AtomicU64,
+    usage: Mutex<Usage>,
+    measurements: AtomicU64,
+    bounds: Mutex<Option<Bounds>>,
     has_ended: AtomicBool,
 }
 
 impl Launcher for Watching {
-    fn launch(&self, program: Program, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
+    fn launch(&self, program: Program, tenant: TenantId, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
         if self.is_broken.load(Ordering::SeqCst) {
             return Err(io::Error::other("no processes left"));
         }
         let seen = Arc::new(Seen {
-            child: self.threads.launch(program, socket)?,
-            memory_bytes: AtomicU64::new(0),
+            child: self.threads.launch(program, tenant, socket)?,
+            usage: Mutex::default(),
+            measurements: AtomicU64::new(0),
+            bounds: Mutex::default(),
             has_ended: AtomicBool::new(false),
         });
         let mut children = self.children.lock().unwrap();
@@ -42,14 +47,40 @@ impl Launcher for Watching {
         self.running_max.fetch_max(running.count() as u64, Ordering::SeqCst);
         Ok(seen)
     }
+
+    fn available_bytes(&self) -> u64 {
+        self.available_bytes.load(Ordering::SeqCst)
+    }
+}
+
+impl Seen {
+    fn hold(&self, mib: u64) {
+        self.usage.lock().unwrap().memory_bytes = mib << 20;
+    }
+
+    /// Waits until the node has measured it, and acted on that.
+    async fn until_judged(&self) {
+        let before = self.measurements.load(Ordering::SeqCst);
+        until(async || self.measurements.load(Ordering::SeqCst) > before + 1).await;
+    }
+
+    fn limit_mib(&self) -> u64 {
+        self.bounds.lock().unwrap().unwrap().memory_bytes_max >> 20
+    }
 }
 
 impl Child for Seen {
-    fn memory_bytes(&self) -> u64 {
-        self.memory_bytes.load(Ordering::SeqCst)
+    fn usage(&self) -> Usage {
+        self.measurements.fetch_add(1, Ordering::SeqCst);
+        *self.usage.lock().unwrap()
     }
 
-    fn end(&self) -> io::Result<ExitStatus> {
+    fn bound(&self, bounds: Bounds) -> io::Result<()> {
+        *self.bounds.lock().unwrap() = Some(bounds);
+        Ok(())
+    }
+
+    fn end(&self) -> io::Result<Option<ExitStatus>> {
         self.has_ended.store(true, Ordering::SeqCst);
         self.child.end()
     }
@@ -62,6 +93,7 @@ impl Watching {
             is_broken: AtomicBool::default(),
             children: Mutex::default(),
             running_max: AtomicU64::default(),
+            available_bytes: AtomicU64::new(u64::MAX),
         });
         let node = (world.launch(
             options,
@@ -130,15 +162,13 @@ async fn a_node_that_lacks_memory_ends_only_the_tenant_that_is_furthest_beyond_i
     for (cluster, memory_bytes) in clusters.iter_mut().zip([8 << 20, 1 << 30, 8 << 20]) {
         cluster.spec.memory_bytes = memory_bytes;
     }
-    let options = DataNodeOptions {
-        tenants_memory_bytes_max: 600 << 20,
-        ..DataNodeOptions::new(NODE, 1)
-    };
+    let mut options = DataNodeOptions::new(NODE, 1);
+    options.memory.tenants_bytes_max = 600 << 20;
     let (node, launcher) = Watching::start(&world, options, &clusters).await;
     let mut wasteful = connect(address(&clusters[0])).await;
     wasteful.ask("SET last v", "+OK\r\n").await;
     for (number, mib) in [(0, 100), (2, 50), (1, 500)] {
-        launcher.child(number).memory_bytes.store(mib << 20, Ordering::SeqCst);
+        launcher.child(number).hold(mib);
     }
     wasteful.expect_end().await;
     next_owner(&world, &node, &clusters[0]).await;
@@ -146,9 +176,77 @@ async fn a_node_that_lacks_memory_ends_only_the_tenant_that_is_furthest_beyond_i
         .await
         .ask("GET last", "$1\r\nv\r\n")
         .await;
-    let restarts = node.tenants.restarts();
-    let restarts = Vec::from_iter(restarts.iter().map(|one| (&*one.tenant_name, one.counts)));
-    assert_eq!(restarts, [("red", [0, 0, 1])]);
+    assert_eq!(failures(&node), "red [0, 0, 1]");
+    node.stop().await;
+}
+
+/// Returns the tenants that have failed, and how often they have crashed, were stuck, and lacked memory.
+fn failures(node: &DataNode) -> String {
+    let all = node.tenants.restarts().into_iter();
+    Vec::from_iter(all.map(|one| format!("{} {:?}", one.tenant_name, one.counts))).join(", ")
+}
+
+/// Starts red and blue with 1 GiB each, an allowance of 100 MiB, and 200 MiB that the machine has to keep free.
+async fn bounded(world: &World) -> (DataNode, Arc<Watching>, [ClusterLayout; 2]) {
+    let mut clusters = [of_tenant("red", 1), of_tenant("blue", 2)];
+    (clusters.iter_mut()).for_each(|cluster| cluster.spec.memory_bytes = 1 << 30);
+    let memory = Memory {
+        allowance_bytes: 100 << 20,
+        tenants_bytes_max: u64::MAX,
+        spare_bytes: 200 << 20,
+    };
+    let options = DataNodeOptions {
+        memory,
+        ..DataNodeOptions::new(NODE, 1)
+    };
+    let (node, launcher) = Watching::start(world, options, &clusters).await;
+    (node, launcher, clusters)
+}
+
+#[tokio::test]
+async fn a_tenant_beyond_its_memory_or_its_threads_is_ended_although_the_node_has_room() {
+    let (node, launcher, _) = bounded(&World::new()).await;
+    let (red, blue) = (launcher.child(0), launcher.child(1));
+    red.hold(2148);
+    blue.usage.lock().unwrap().threads = 80;
+    blue.until_judged().await;
+    assert_eq!(failures(&node), "");
+    red.hold(2149);
+    blue.usage.lock().unwrap().threads = 81;
+    until(async || failures(&node) == "red [0, 0, 1], blue [1, 0, 0]").await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_limit_rises_with_the_reservation_and_falls_only_when_the_memory_is_free() {
+    let (node, launcher, mut clusters) = bounded(&World::new()).await;
+    let red = launcher.child(0);
+    clusters[0].spec.memory_bytes = 4 << 30;
+    assert_eq!(apply(&node, clusters.to_vec()).await, []);
+    until(async || red.limit_mib() == 8292).await;
+    red.hold(4000);
+    clusters[0].spec.memory_bytes = 512 << 20;
+    assert_eq!(apply(&node, clusters.to_vec()).await, []);
+    red.until_judged().await;
+    assert_eq!((red.limit_mib(), &*failures(&node)), (8292, ""));
+    // Otherwise it would be the first to go when the node lacks memory.
+    assert_eq!(red.bounds.lock().unwrap().unwrap().reserved_bytes, 4 << 30);
+    red.hold(512);
+    until(async || red.limit_mib() == 1124).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_machine_that_lacks_memory_ends_a_tenant_only_if_that_helps() {
+    let (node, launcher, _) = bounded(&World::new()).await;
+    let (red, blue) = (launcher.child(0), launcher.child(1));
+    red.hold(1024 + 150);
+    blue.hold(1024 + 199);
+    launcher.available_bytes.store(100 << 20, Ordering::SeqCst);
+    blue.until_judged().await;
+    assert_eq!(failures(&node), "");
+    blue.hold(1024 + 200);
+    until(async || failures(&node) == "blue [0, 0, 1]").await;
     node.stop().await;
 }
 

@@ -1,0 +1,237 @@
+//! A tenant's process that was taken over, and takes all that the kernel gives it. Only debug builds can be made to.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use redis::AsyncCommands;
+use redis::cluster_async::ClusterConnection;
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::net::{UnixListener, UnixStream};
+
+use crate::support::control_plane::cluster::Cluster;
+use crate::support::control_plane::{Plane, Shape};
+use crate::support::platform::{children, is_alive};
+use crate::support::wait::{TIMEOUT, until, until_true};
+
+/// Memory of each cluster, and the allowance.
+const MEMORY_MIB: u64 = 256;
+const ALLOWANCE_MIB: u64 = 64;
+
+/// Node with a hostile tenant and a neighbour.
+struct Attack {
+    plane: Plane,
+    cluster: Cluster,
+    neighbour: ClusterConnection,
+    writes: u64,
+    /// Socket to which each process of a tenant connects.
+    processes: UnixListener,
+    _folder: TempDir,
+}
+
+/// Process of a tenant.
+struct Hostile {
+    id: u32,
+    answers: Lines<BufReader<UnixStream>>,
+}
+
+/// Cgroups for a node, below those of this process: where this process was, and the new one. Removed when this is dropped.
+struct Given(Vec<(PathBuf, PathBuf)>);
+
+impl Attack {
+    async fn begin(name: &'static str, given: Option<&Given>) -> (Self, Hostile) {
+        let shape = Shape::default().with_data_nodes(1).with_long_leases();
+        let (mut plane, folder) = (Plane::without_data_nodes(name, shape).await, TempDir::new().unwrap());
+        let path = folder.path().join("socket");
+        let (processes, socket) = (UnixListener::bind(&path).unwrap(), path.to_str().unwrap());
+        let (cgroup, allowance_bytes) = (given.is_some(), (ALLOWANCE_MIB << 20).cast_signed());
+        plane.edit_config(plane.data.nodes()[0], |config| {
+            config.extend(toml::toml! {
+                cgroup = cgroup
+                mischief = { socket = socket, allowance_bytes = allowance_bytes }
+            });
+        });
+        given.inspect(|given| given.enter());
+        plane.start_data().await;
+        given.inspect(|given| given.leave());
+        let flags = ["--replicas", "0", "--memory", "256MiB"];
+        let (cluster, hostile) = (plane.shell.create("shop", &flags), Hostile::next(&processes).await);
+        let () = cluster.client().await.set("k", 7).await.unwrap();
+        plane.tenure("tenant create other");
+        let other = (plane.shell).create("shop", &[&flags[..], &["--tenant", "other"]].concat());
+        Hostile::next(&processes).await;
+        let attack = Self {
+            neighbour: other.client().await,
+            writes: 0,
+            plane,
+            cluster,
+            processes,
+            _folder: folder,
+        };
+        (attack, hostile)
+    }
+
+    fn node(&self) -> &tenure_devcluster::Process {
+        self.plane.data.process(self.plane.data.nodes()[0]).unwrap()
+    }
+
+    async fn neighbour_writes(&mut self) {
+        self.writes += 1;
+        assert_eq!(self.neighbour.incr::<_, _, u64>("n", 1).await.unwrap(), self.writes);
+    }
+
+    /// Waits until a process has ended for a reason, and its tenant has its data again. Returns the next process.
+    async fn until_replaced(&mut self, hostile: Hostile, reason: &str) -> Hostile {
+        until_true(reason, async || {
+            self.neighbour_writes().await;
+            !is_alive(hostile.id) && fs::read_to_string(self.node().output()).unwrap().contains(reason)
+        })
+        .await;
+        let read = async || self.cluster.client().await.get::<_, u64>("k").await.ok();
+        assert_eq!(until("the cluster serves", read).await, 7);
+        self.neighbour_writes().await;
+        Hostile::next(&self.processes).await
+    }
+
+    async fn until_status_says(&self, text: &str) {
+        let says = async || self.plane.shell.run(&["status"]).out.contains(text);
+        until_true(text, says).await;
+    }
+}
+
+impl Hostile {
+    async fn next(processes: &UnixListener) -> Self {
+        let (socket, _) = tokio::time::timeout(TIMEOUT, processes.accept())
+            .await
+            .unwrap()
+            .unwrap();
+        let mut answers = BufReader::new(socket).lines();
+        let id = answers.next_line().await.unwrap().unwrap().parse().unwrap();
+        Self { id, answers }
+    }
+
+    /// Returns the result of an attempt. `None` if the process has ended.
+    async fn attempt(&mut self, word: &str) -> Option<String> {
+        self.begin(word).await;
+        let answer = tokio::time::timeout(TIMEOUT, self.answers.next_line()).await;
+        answer.unwrap().unwrap_or(None)
+    }
+
+    async fn begin(&mut self, word: &str) {
+        let line = format!("{word}\n");
+        self.answers.get_mut().write_all(line.as_bytes()).await.unwrap();
+    }
+}
+
+fn about(process: u32, file: &str) -> String {
+    fs::read_to_string(format!("/proc/{process}/{file}")).unwrap()
+}
+
+impl Given {
+    /// Returns `None` if this process may not make cgroups with the controllers.
+    fn make() -> Option<Self> {
+        let (mut given, memberships) = (Self(Vec::new()), about(std::process::id(), "cgroup"));
+        let is_first_version = memberships.contains(":memory:");
+        for line in memberships.lines() {
+            let (names, path) = line.split_once(':')?.1.split_once(':')?;
+            let is_needed = |name| ["memory", "cpu", "pids"].contains(&name) || !is_first_version && name.is_empty();
+            if names.split(',').any(is_needed) {
+                let own = Path::new("/sys/fs/cgroup").join(names).join(&path[1..]);
+                let new = own.join(format!("tenure-test-{}", std::process::id()));
+                fs::create_dir(&new).ok()?;
+                given.0.push((own, new.clone()));
+                fs::create_dir(new.join("node")).ok()?;
+            }
+        }
+        let has = |file| given.0.iter().any(|(_, new)| new.join(file).exists());
+        (has("pids.max") && (has("cpu.shares") || has("cpu.weight"))).then_some(given)
+    }
+
+    /// Moves this process there, so that the node starts in it.
+    fn enter(&self) {
+        (self.0.iter()).for_each(|(_, new)| fs::write(new.join("node/cgroup.procs"), "0").unwrap());
+    }
+
+    fn leave(&self) {
+        (self.0.iter()).for_each(|(own, _)| fs::write(own.join("cgroup.procs"), "0").unwrap());
+    }
+
+    /// Returns all cgroups in it, children first.
+    fn all(&self) -> Vec<PathBuf> {
+        let mut all = Vec::from_iter(self.0.iter().map(|(_, new)| new.clone()));
+        let mut next = 0;
+        while let Some(parent) = all.get(next) {
+            let entries = fs::read_dir(parent).into_iter().flatten().flatten();
+            all.extend(entries.map(|entry| entry.path()).filter(|path| path.is_dir()));
+            next += 1;
+        }
+        all.reverse();
+        all
+    }
+}
+
+impl Drop for Given {
+    fn drop(&mut self) {
+        self.all().iter().for_each(|cgroup| drop(fs::remove_dir(cgroup)));
+    }
+}
+
+#[tokio::test]
+async fn without_a_cgroup_the_node_ends_a_tenant_that_takes_memory_or_threads_without_end() {
+    let (mut attack, mut hostile) = Attack::begin("watched", None).await;
+    attack
+        .until_status_says("bounded by resource limits and the node's watch on data-1")
+        .await;
+    let mapped_bytes = (2 * (2 * MEMORY_MIB + ALLOWANCE_MIB) + 1024) << 20;
+    until_true("the kernel has its limits", async || {
+        let limits = about(hostile.id, "limits");
+        limits.split_whitespace().any(|word| word == mapped_bytes.to_string())
+    })
+    .await;
+    let score: u32 = about(hostile.id, "oom_score_adj").trim().parse().unwrap();
+    assert!((100..1000).contains(&score), "{score}");
+
+    hostile.begin("allocate").await;
+    // On a busy machine the resource limit comes before the watch.
+    let mut hostile = attack
+        .until_replaced(hostile, "the process of a tenant has failed")
+        .await;
+    hostile.begin("threads").await;
+    attack.until_replaced(hostile, "threads, and needs only a few").await;
+}
+
+#[tokio::test]
+async fn in_a_cgroup_the_kernel_bounds_the_memory_and_the_threads_of_a_tenant() {
+    let Some(given) = Given::make() else {
+        // Not by `skip`: few machines of CI allow it.
+        return drop(writeln!(io::stderr(), "not run: this process may not make cgroups"));
+    };
+    let (mut attack, mut hostile) = Attack::begin("cgroups", Some(&given)).await;
+    attack.until_status_says("bounded by cgroups v").await;
+    let mut client = attack.cluster.client().await;
+    let () = (redis::cmd("EVAL").arg("return 1").arg(0).query_async(&mut client).await).unwrap();
+    let [compiler] = children(attack.node().id(), "tenure-compiler").try_into().unwrap();
+    let (memberships, name) = (about(hostile.id, "cgroup"), format!("-{}", hostile.id));
+    assert_eq!(
+        memberships.lines().filter(|line| line.ends_with(&name)).count(),
+        given.0.len()
+    );
+    assert_eq!(about(compiler, "cgroup"), memberships);
+
+    hostile.begin("allocate").await;
+    let reason = format!(
+        "ran out of memory, of which it may have {} MiB",
+        2 * MEMORY_MIB + ALLOWANCE_MIB
+    );
+    let mut hostile = attack.until_replaced(hostile, &reason).await;
+    let is_left =
+        |cgroup: &PathBuf| cgroup.to_str().unwrap().ends_with(&name) && cgroup.parent().unwrap().ends_with("tenants");
+    until_true("its cgroup is gone", async || !given.all().iter().any(is_left)).await;
+
+    let answer = hostile.attempt("threads").await.unwrap();
+    assert!(answer.contains("WouldBlock"), "{answer}");
+    attack.neighbour_writes().await;
+    let node = attack.plane.data.nodes()[0];
+    attack.plane.data.stop(node).await.unwrap();
+}
