@@ -128,6 +128,15 @@ impl Gateway {
         self.is_open() && !self.forwarding.destinations.are_outdated()
     }
 
+    /// Whether it is closed, and still has clients.
+    pub(crate) fn is_draining(&self) -> bool {
+        !self.is_open() && (self.counters().connections() > 0 || self.has_arriving())
+    }
+
+    fn has_arriving(&self) -> bool {
+        Arc::strong_count(&self.forwarding.arriving) > 1
+    }
+
     /// Notes the start or the end of a session with the control plane, from which routes come.
     pub(crate) fn set_in_session(&self, is_in_session: bool) {
         self.forwarding.destinations.set_in_session(is_in_session);
@@ -274,7 +283,7 @@ impl Gateway {
     pub(crate) async fn stop(&self) {
         let has_connections = || self.counters().connections() > 0;
         self.forwarding.origin.set_stopping(true);
-        wait_while(|| Arc::strong_count(&self.forwarding.arriving) > 1, GRACE * 2).await;
+        wait_while(|| self.has_arriving(), GRACE * 2).await;
         wait_while(has_connections, MOVE_TIMEOUT + GRACE).await;
         self.forwarding.destinations.replace(GatewayLayout::default(), None);
         wait_while(has_connections, GRACE * 2).await;

@@ -306,6 +306,12 @@ impl DataNode {
         move || gateway.upgrade().is_some_and(|gateway| gateway.wants_clients())
     }
 
+    /// Returns a function that tells whether the node has closed the stable addresses, and still has clients that came by them.
+    pub fn is_draining(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let gateway = Arc::downgrade(&self.gateway);
+        move || gateway.upgrade().is_some_and(|gateway| gateway.is_draining())
+    }
+
     /// Returns a function that tells whether the port of a cluster leads to a primary on this node, so that its clients aren't forwarded.
     pub fn has_primary(&self) -> impl Fn(u16) -> bool + Send + Sync + use<> {
         let (gateway, services) = (Arc::downgrade(&self.gateway), Arc::downgrade(&self.tenants.services));

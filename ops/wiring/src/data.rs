@@ -136,7 +136,12 @@ async fn run_node(
     });
     metrics_port.set_problem(Arc::clone(&problem));
     if let Some(address) = config.listen_health {
-        health::open(address, problem, Arc::new(data_node.has_primary())).await?;
+        let health = health::Health {
+            problem,
+            has_primary: Box::new(data_node.has_primary()),
+            is_draining: Box::new(data_node.is_draining()),
+        };
+        health::open(address, health).await?;
     }
     let log = made_log
         .get()
