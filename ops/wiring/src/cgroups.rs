@@ -86,7 +86,7 @@ impl Cgroup {
         if version == Version::V2 {
             enable(&tenants.folders[0])?;
         }
-        // Those of a node that was killed. Files can't be removed.
+        // Removes the cgroups that a killed node has left. The call fails for the other entries, which are files.
         let left = tenants.folders.iter().flat_map(fs::read_dir).flatten().flatten();
         left.for_each(|entry| drop(fs::remove_dir(entry.path())));
         Ok(tenants)

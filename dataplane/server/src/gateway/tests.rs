@@ -260,6 +260,17 @@ async fn a_client_waits_for_a_primary_but_not_for_ever() {
     client.expect("+PONG\r\n").await;
 }
 
+#[tokio::test]
+async fn a_gateway_is_draining_from_the_closing_of_its_ports_until_its_last_client_has_left() {
+    let world = World::new().await;
+    let connections = world.connect_with_heartbeats().await;
+    assert!(!world.gateway.is_draining());
+    world.gateway.close_ports().await;
+    assert!(world.gateway.is_draining());
+    drop(connections);
+    until(|| !world.gateway.is_draining()).await;
+}
+
 /// After a power loss nobody closes the connections of the old primary.
 #[tokio::test]
 async fn a_connection_to_a_primary_that_vanished_is_closed_once_there_is_another_one() {

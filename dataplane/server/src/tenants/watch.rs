@@ -74,7 +74,7 @@ impl Tenants {
 }
 
 impl Inbox {
-    /// Measures the process, and has it ended if it is beyond its bounds. Returns its memory and those, unless it is ending.
+    /// Measures the process, and has it ended if it is beyond its bounds. Returns its memory and its bounds, unless it is ending.
     fn check(&self) -> Option<(u64, Bounds)> {
         let Usage { memory_bytes, threads } = self.usage();
         self.bound(Some(memory_bytes));
