@@ -17,6 +17,9 @@ use tenure_server::Usage;
 use crate::cgroups::field;
 use crate::confine::THIS_PROGRAM;
 
+/// Variable for the options of jemalloc, and those of each child. By default jemalloc keeps freed pages for 10 s, and they count as held.
+pub(crate) const ALLOCATOR_OPTIONS: (&str, &str) = ("_RJEM_MALLOC_CONF", "dirty_decay_ms:1000");
+
 /// Children of this process that run. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Children(Arc<Mutex<Vec<Weak<Watched>>>>);
@@ -80,6 +83,7 @@ pub(crate) fn command(arguments: &[&str], socket: UnixStream) -> Command {
     let mut command = Command::new(THIS_PROGRAM);
     command.arg0("tenure").args(arguments);
     command.arg(format!("--die-with-parent={}", process::id())).env_clear();
+    command.envs([ALLOCATOR_OPTIONS]);
     // A child could fill the parent's log, or forge its lines.
     (command.stdin(OwnedFd::from(socket)).stdout(Stdio::null())).stderr(Stdio::null());
     command

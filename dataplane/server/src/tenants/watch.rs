@@ -22,7 +22,7 @@ const BYTES_PER_SECOND: f64 = 4e9;
 /// Interval between measurements of all processes, while the machine's memory doesn't shrink.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time in which a tenant frees the memory of a reservation that has ended. Its allocator takes 10 s.
+/// Time in which a tenant frees the memory of a reservation that has ended.
 const FREEING_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Tenants {

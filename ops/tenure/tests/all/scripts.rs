@@ -69,7 +69,10 @@ async fn code_that_ends_the_compiler_is_an_error_and_ends_no_node() {
         let line = limits.lines().find(|line| line.contains(name)).unwrap();
         assert!(!line.contains("unlimited"), "{line}");
     }
-    assert_eq!(fs::read(format!("/proc/{first}/environ")).unwrap(), b"");
+    assert_eq!(
+        fs::read(format!("/proc/{first}/environ")).unwrap(),
+        b"_RJEM_MALLOC_CONF=dirty_decay_ms:1000\0"
+    );
 
     // `kill -9` of an idle process costs no script.
     kill(first);

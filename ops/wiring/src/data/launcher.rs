@@ -93,7 +93,8 @@ impl Processes {
         let kept = [FILTER_VARIABLE, "RUST_BACKTRACE"].map(|name| Some((name, env::var_os(name)?)));
         command.args(&self.arguments).envs(kept.into_iter().flatten());
         // Each arena of jemalloc costs an idle tenant memory and a thread. Only workers allocate much.
-        command.env("_RJEM_MALLOC_CONF", format!("narenas:{}", self.workers));
+        let (variable, options) = children::ALLOCATOR_OPTIONS;
+        command.env(variable, format!("{options},narenas:{}", self.workers));
         command.stderr(Stdio::inherit());
         command
     }

@@ -1,5 +1,5 @@
 //! `tenure snapshot-parser`: parses the data of one job. Snapshotters run it; it is not meant for people.
-//! Limits are set before any data is read. The process has no environment and can open no file. Its stdin is a socket, on which it answers
+//! Limits are set before any data is read. The process has nothing of its parent's environment, and can open no file. Its stdin is a socket, on which it answers
 //! `tenure_snapshots`. Leaves to the snapshotter the limits on time.
 
 use std::io;
