@@ -42,6 +42,12 @@ pub(crate) fn is_recent(at: WallTime, now: WallTime, within: Duration) -> bool {
     since(at, now) <= within && since(now, at) <= CLOCK_STEP
 }
 
+/// Returns the time that is `duration` after `at`.
+pub(crate) fn after(at: WallTime, duration: Duration) -> WallTime {
+    let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    WallTime::from_unix_millis(at.as_unix_millis().saturating_add(millis))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -128,7 +128,8 @@ impl Reconcilers {
                         info!("the database answers again");
                     }
                     is_failing = false;
-                    INTERVAL
+                    // Other control planes take a late renewal for a stall.
+                    self.lease.due_in(self.shared.clock.boot()).unwrap_or(INTERVAL)
                 }
                 Err(error) => {
                     if !is_failing {

@@ -85,12 +85,13 @@ impl Shared {
     /// Returns the view of a world that is nearly current.
     pub(crate) fn view_of(&self, world: World, watching_for: Duration) -> View {
         let now = self.now();
+        let stalls = [self.stalls.from(now), self.stalls.of_others(&world, self.process, now)];
         View {
             world,
             focus: None,
             awaits_bulletin: self.awaits_bulletin.load(Ordering::Relaxed),
             allocations: Arc::clone(&self.allocations),
-            stalled_from: self.stalls.from(now),
+            stalled_from: stalls.into_iter().flatten().min(),
             observed: Arc::clone(&self.observed.borrow()),
             options: Arc::clone(&self.options),
             supplied: self.supplied.borrow().clone(),

@@ -38,7 +38,7 @@ pub(crate) struct View {
     /// Clusters that a loop has to look at; `None` for all. Lookups are not limited to them.
     pub(crate) focus: Option<Arc<BTreeSet<ClusterId>>>,
     pub(crate) allocations: Arc<Allocations>,
-    /// Time from which this process may lack reports that nodes have sent. `None` while it keeps up.
+    /// Time from which this process may lack reports that nodes have sent. `None` while all control planes keep up.
     pub(crate) stalled_from: Option<WallTime>,
     /// Newest known state of the log.
     pub(crate) observed: Arc<Observed>,

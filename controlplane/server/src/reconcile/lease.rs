@@ -45,6 +45,11 @@ impl Lease {
         self.renewed_at.is_none_or(|at| now.elapsed_since(at) >= RENEW_AFTER)
     }
 
+    /// Returns the time until the next renewal, unless that is overdue.
+    pub(super) fn due_in(&self, now: BootTime) -> Option<Duration> {
+        RENEW_AFTER.checked_sub(now.elapsed_since(self.renewed_at?))
+    }
+
     fn plan(&mut self, view: &View, process: u64) -> Option<Change> {
         let seen = |row: &ControlPlane| {
             let known = self

@@ -16,6 +16,7 @@ use tenure_types::WallTime;
 use super::audit::Audit;
 use super::auth::is_live;
 use super::{ApiError, Code, Service};
+use crate::observed::after;
 
 /// Time for which a link works. Long enough for the coffee during the first build.
 const LINK_LIFETIME: Duration = Duration::from_secs(30 * 60);
@@ -117,8 +118,4 @@ impl Service {
 
 fn new_secret() -> String {
     URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
-}
-
-fn after(now: WallTime, lifetime: Duration) -> WallTime {
-    WallTime::from_unix_millis(now.as_unix_millis().saturating_add(lifetime.as_secs() * 1000))
 }

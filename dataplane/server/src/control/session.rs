@@ -37,8 +37,8 @@ const OUTBOX_MAX: usize = 4;
 /// Maximum size of a message, in both directions. A desired state has about 2 KiB for each cluster, and up to 512 KiB of users for each tenant.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
 
-/// Pause before another session is started. Doubles after each session that failed or ended early, because the cause would probably end
-/// the next one, too.
+/// Pause before another session with the same control plane. Doubles after each session that failed or ended early, because the cause would
+/// probably end the next one, too. Another control plane is tried after the minimum, or the node's lease would run out.
 const RECONNECT_AFTER_MIN: Duration = Duration::from_millis(100);
 const RECONNECT_AFTER_MAX: Duration = Duration::from_secs(2);
 
@@ -258,19 +258,23 @@ impl Control {
     }
 }
 
-/// Holds one session after the other, on each channel in turn. Never returns.
+/// Holds one session after the other, each on the channel that is due first. Never returns.
 pub(super) async fn run_sessions<C: Clone, F>(channels: Vec<C>, hold: impl Fn(C) -> F) -> Infallible
 where
     F: Future<Output = Ended>,
 {
-    let mut pause = RECONNECT_AFTER_MIN;
+    // Each channel with the time of its next attempt, and the pause after that.
+    let first = |channel| (channel, Instant::now(), RECONNECT_AFTER_MIN);
+    let mut channels = Vec::from_iter(channels.into_iter().map(first));
     let mut last_reason = String::new();
-    for channel in channels.iter().cycle() {
+    while let Some((channel, due, pause)) = channels.iter_mut().min_by_key(|(_, due, _)| *due) {
+        sleep_until(*due).await;
         let begun_at = Instant::now();
         let ended = hold(channel.clone()).await;
         if begun_at.elapsed() >= STABLE_AFTER {
-            pause = RECONNECT_AFTER_MIN;
+            *pause = RECONNECT_AFTER_MIN;
         }
+        (*due, *pause) = (Instant::now() + *pause, (*pause * 2).min(RECONNECT_AFTER_MAX));
         // Log the same reason only once as a warning.
         let reason = error_chain(&ended);
         if reason == last_reason {
@@ -279,8 +283,7 @@ where
             warn!(reason, "no session with the control plane");
             last_reason = reason;
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(RECONNECT_AFTER_MAX);
+        sleep(RECONNECT_AFTER_MIN).await;
     }
     // There are no channels.
     std::future::pending().await

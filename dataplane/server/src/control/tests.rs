@@ -380,7 +380,7 @@ async fn the_pause_between_sessions_grows_while_they_end_early() {
             _ => Ended::Unreachable { reason },
         }
     };
-    let never = tokio::time::timeout(seconds(1000.0), run_sessions(vec![(), ()], hold)).await;
+    let never = tokio::time::timeout(seconds(1000.0), run_sessions(vec![()], hold)).await;
     assert!(never.is_err());
     let begun = begun.into_inner();
     assert_eq!(begun.len(), lasts.len() + 1);
@@ -392,6 +392,30 @@ async fn the_pause_between_sessions_grows_while_they_end_early() {
             "{number}: {paused}, not {pause}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_control_plane_is_tried_at_once_however_many_sessions_have_failed() {
+    use tokio::time::{Instant, sleep};
+    let (start, begun) = (Instant::now(), std::cell::RefCell::new(Vec::new()));
+    // All refuse for a minute. Then the first one holds a session for five seconds.
+    let hold = |control_plane: u8| {
+        let begun = &begun;
+        async move {
+            if start.elapsed() > Duration::from_secs(60) && control_plane == 0 && begun.borrow().is_empty() {
+                sleep(Duration::from_secs(5)).await;
+                begun.borrow_mut().push(Instant::now());
+            } else if !begun.borrow().is_empty() {
+                begun.borrow_mut().push(Instant::now());
+            }
+            Ended::ByControlPlane
+        }
+    };
+    let never = tokio::time::timeout(Duration::from_secs(100), run_sessions(vec![0, 1, 2], hold)).await;
+    assert!(never.is_err());
+    let begun = begun.into_inner();
+    let tenths = [1, 2, 3].map(|attempt| (begun[attempt] - begun[0]).as_millis() / 100);
+    assert_eq!(tenths, [1, 2, 20]);
 }
 
 #[tokio::test]

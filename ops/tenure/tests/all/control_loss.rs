@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use redis::cmd;
-use tenure_admin::{ClusterChange, Event, List, NewApiKey, Usage};
+use tenure_admin::{ClusterChange, Event, List, NewApiKey, Replica, ReplicaRole, Usage};
 use tenure_control_store::testing::TestServer;
 use tenure_devcluster::{Fleet, Port, Process, Profile};
 
@@ -361,6 +361,8 @@ async fn a_platform_moves_to_postgresql_where_either_of_two_control_planes_may_d
     let load = Load::start(&shop).await;
     // The first one leads, and then the second one.
     for (at, machine) in machines.iter().enumerate() {
+        let follows = |replica: &Replica| replica.role == ReplicaRole::Replica;
+        plane.until_replica("shop", "a replica follows", follows).await;
         let name = format!("new-{at}");
         let begun: ClusterChange = plane.shell.json(&["cluster", "create", &name]);
         processes[at].kill(TIMEOUT).await.unwrap();
