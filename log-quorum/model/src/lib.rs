@@ -15,7 +15,8 @@
 //! - A fence or release reaches the leader when it is sent. Its sender learns the outcome from the committed log, at any later
 //!   time. A process has one renewal in flight; a new one replaces it.
 //! - Two log nodes, and at most one leadership that ended unnoticed: a third node has no further memory that could answer.
-//! - A dead process is one that takes no further step. Every process may stop at any time.
+//! - A dead process is one that takes no further step. Every process may stop at any time. A frozen node renews no more, and
+//!   passes no answer on, while the process of its tenant goes on. Both read the same clock of their machine.
 //! - Data that can't influence later steps is dropped, so that more states are equal (`moves/forget.rs`).
 //! - Only the clock rates that can do the most harm are tried (see `moves/tick.rs`). One scope tries all of them.
 //!

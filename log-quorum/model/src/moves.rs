@@ -66,6 +66,13 @@ pub enum Move {
     DropOnLapse(u8),
     /// An owner requests the release of its epoch.
     SendRelease(u8),
+    /// A node ends the process of an owner, and starts another.
+    EndProcess {
+        /// Owner that ends.
+        process: u8,
+        /// Whether the node requests the release of its epoch.
+        releases: bool,
+    },
 }
 
 impl Protocol {
@@ -77,6 +84,7 @@ impl Protocol {
         self.offer_renewal(state, moves);
         self.offer_append(state, moves);
         self.offer_release(state, moves);
+        self.offer_end(state, moves);
     }
 
     /// Executes a step that [`Protocol::offer`] has listed for `state`.
@@ -103,6 +111,7 @@ impl Protocol {
             Move::ReceiveOk(process) => self.receive_ok(state, process),
             Move::DropOnLapse(process) => self.drop_on_lapse(state, process),
             Move::SendRelease(process) => self.send_release(state, process),
+            Move::EndProcess { process, releases } => self.end_process(state, process, releases),
         }
     }
 

@@ -63,7 +63,7 @@ pub fn sometimes(scope: &Scope) -> Vec<Property<Protocol>> {
             state.seen == (1 << protocol.scope.records) - 1
         }));
     }
-    if scope.releases {
+    if scope.releases || scope.ends_processes {
         wanted.push(Property::sometimes(RELEASED, |protocol, state: &State| {
             state.log.contains(&Entry::Release) && serving(protocol, state).count() == 1
         }));

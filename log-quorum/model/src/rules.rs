@@ -60,6 +60,10 @@ pub enum Rule {
     ReleaseAfterWaitOut,
     /// An owner that has sent `Release` never serves in that epoch again.
     ReleaseEndsService,
+    /// A node releases the epoch of an owner only when the owner's process is gone. Records may still be in flight.
+    NodeReleasesAfterEnd,
+    /// A node releases the epoch of an owner only if that has said that its wait-out is over.
+    NodeReleasesAfterWaitOut,
 
     // Shortening of the wait-out.
     /// A renewal raises `clear_at` when it arrives.
@@ -123,7 +127,7 @@ impl Rule {
     ];
 
     /// Rules about the wait of a new owner.
-    pub const OF_WAIT_OUT: [Rule; 7] = [
+    pub const OF_WAIT_OUT: [Rule; 9] = [
         Rule::WaitOut,
         Rule::WaitOutDrift,
         Rule::LongestEarlierLease,
@@ -131,6 +135,8 @@ impl Rule {
         Rule::FencedInWaitOutReleasesNothing,
         Rule::ReleaseAfterWaitOut,
         Rule::ReleaseEndsService,
+        Rule::NodeReleasesAfterEnd,
+        Rule::NodeReleasesAfterWaitOut,
     ];
 
     /// Rules about shortening the wait.
@@ -185,6 +191,7 @@ impl Rule {
             Rule::WaitOutHoldsReplies => (scope::WRITES, FRESH),
             Rule::FencedInWaitOutReleasesNothing => (scope::REELECTION, FRESH),
             Rule::ReleaseAfterWaitOut | Rule::ReleaseEndsService => (scope::HANDOVER, ONE_SERVER),
+            Rule::NodeReleasesAfterEnd | Rule::NodeReleasesAfterWaitOut => (scope::TENANT_PROCESSES, ONE_SERVER),
             Rule::AppendRaisesClearAt => (scope::SHORTENED_WRITES, ONE_SERVER),
             Rule::LaterEpochRaisesClearAt | Rule::UnappliedEpochHasLongestLease | Rule::ClearAtNeverLowered => {
                 (scope::REELECTION, ONE_SERVER)

@@ -52,8 +52,10 @@ pub struct Scope {
     pub shortening: bool,
     /// Whether a process may renew before it knows that its fence has committed.
     pub early_renewal: bool,
-    /// Whether another thread renews for the owner and stores the answer until the owner takes it over.
+    /// Whether the node renews for the owner, and the answer waits until the owner takes it over. Either may be frozen meanwhile.
     pub lease_thread: bool,
+    /// Whether a node may end the process of an owner, release its epoch, and start another incarnation.
+    pub ends_processes: bool,
     /// Whether all combinations of clock rates are tried, instead of only the most harmful ones.
     pub every_rate: bool,
 }
@@ -72,6 +74,7 @@ const BASE: Scope = Scope {
     shortening: false,
     early_renewal: false,
     lease_thread: false,
+    ends_processes: false,
     every_rate: false,
 };
 
@@ -213,8 +216,19 @@ pub const LEASE_THREAD: Scope = Scope {
     ..BASE
 };
 
+/// Owners in processes that their nodes renew for, and end.
+pub const TENANT_PROCESSES: Scope = Scope {
+    name: "tenant processes",
+    about: "nodes renew for A and B, end them with records in flight, release their epochs, and start them again",
+    epochs: 3,
+    records: 1,
+    lease_thread: true,
+    ends_processes: true,
+    ..BASE
+};
+
 /// Scopes in the order in which they are searched.
-pub const ALL: [Scope; 13] = [
+pub const ALL: [Scope; 14] = [
     LEASES,
     RATES,
     WRITES,
@@ -228,4 +242,5 @@ pub const ALL: [Scope; 13] = [
     SHORTENED_WRITES,
     SHORTENED_HANDOVER,
     LEASE_THREAD,
+    TENANT_PROCESSES,
 ];

@@ -90,6 +90,7 @@ impl Mirror {
             | Move::AppendArrives(_)
             | Move::DropOnLapse(_)
             | Move::TakeAnswer(_)
+            | Move::EndProcess { .. }
             | Move::SendRelease(_) => {}
         }
         let description = self.newest().describe(STREAM).expect("the stream is never deleted");

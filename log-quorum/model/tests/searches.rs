@@ -96,6 +96,11 @@ fn renewals_by_a_thread_of_their_own_hold() {
 }
 
 #[test]
+fn processes_that_their_nodes_end_hold() {
+    holds(Protocol::whole(scope::TENANT_PROCESSES));
+}
+
+#[test]
 fn every_rule_of_verdicts_is_needed() {
     each_is_needed(Rule::OF_VERDICTS, Rule::needed_in);
 }
