@@ -17,6 +17,8 @@ pub enum Check {
     Reads(StreamId),
     /// The idle shard with this stream could wake if it fell asleep.
     Wake(StreamId),
+    /// The data of the shard with this stream fits into its memory.
+    Memory(StreamId),
 }
 
 /// Check that fails at present.
@@ -38,6 +40,7 @@ impl Check {
             Self::Writes(stream) => ("writes", stream.to_bits()),
             Self::Reads(stream) => ("reads", stream.to_bits()),
             Self::Wake(stream) => ("wake", stream.to_bits()),
+            Self::Memory(stream) => ("memory", stream.to_bits()),
         }
     }
 
@@ -51,6 +54,7 @@ impl Check {
             Self::Writes(stream),
             Self::Reads(stream),
             Self::Wake(stream),
+            Self::Memory(stream),
         ];
         known.into_iter().find(|check| check.to_parts() == (name, target))
     }

@@ -97,6 +97,35 @@ pub mod enrolment_answer {
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Restarts {
+    /// Calling node. The caller's certificate must name the same node.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// At most 12 in a call.
+    #[prost(message, repeated, tag = "2")]
+    pub restarts: ::prost::alloc::vec::Vec<TenantRestart>,
+}
+/// Failure of the process of a tenant, which the node starts again.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TenantRestart {
+    #[prost(uint64, tag = "1")]
+    pub tenant: u64,
+    /// Clusters that had a replica in the process. At most 16.
+    #[prost(string, repeated, tag = "2")]
+    pub clusters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Reason, as a sentence about the process.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    /// Number of failures in a row, each less than 15 minutes after the one before.
+    #[prost(uint64, tag = "4")]
+    pub count: u64,
+    /// Time until the next start.
+    #[prost(uint64, tag = "5")]
+    pub pause_millis: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestartsStored {}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Traffic {
     /// Calling node. The caller's certificate must name the same node.
     #[prost(uint64, tag = "1")]

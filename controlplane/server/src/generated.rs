@@ -65,6 +65,11 @@ pub mod nodes_server {
             &self,
             request: tonic::Request<::tenure_wire::control_v1::Traffic>,
         ) -> std::result::Result<tonic::Response<::tenure_wire::control_v1::TrafficReceived>, tonic::Status>;
+        /// Stores events about processes of tenants that have failed. Is repeated after an error, so one can arrive twice. Since 0.2.
+        async fn report_restarts(
+            &self,
+            request: tonic::Request<::tenure_wire::control_v1::Restarts>,
+        ) -> std::result::Result<tonic::Response<::tenure_wire::control_v1::RestartsStored>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct NodesServer<T> {
@@ -315,6 +320,37 @@ pub mod nodes_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReportTrafficSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tenure.control.v1.Nodes/ReportRestarts" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportRestartsSvc<T: Nodes>(pub Arc<T>);
+                    impl<T: Nodes> tonic::server::UnaryService<::tenure_wire::control_v1::Restarts> for ReportRestartsSvc<T> {
+                        type Response = ::tenure_wire::control_v1::RestartsStored;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<::tenure_wire::control_v1::Restarts>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move { <T as Nodes>::report_restarts(&inner, request).await };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportRestartsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(accept_compression_encodings, send_compression_encodings)

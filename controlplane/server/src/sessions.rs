@@ -9,6 +9,7 @@ mod buffer;
 mod crashes;
 mod module;
 mod plugin_logs;
+mod restarts;
 mod usage;
 pub(crate) mod users;
 
@@ -158,6 +159,18 @@ impl Nodes for Sessions {
         let world = world.ok_or_else(|| Status::unavailable("the control plane is starting"))?;
         self.store(plugin_logs::change(&world, request.into_inner())).await?;
         Ok(Response::new(wire::PluginLogsStored {}))
+    }
+
+    async fn report_restarts(
+        &self,
+        request: Request<wire::Restarts>,
+    ) -> Result<Response<wire::RestartsStored>, Status> {
+        check_caller(&request, request.get_ref().node)?;
+        let world = self.world.borrow().clone();
+        let world = world.ok_or_else(|| Status::unavailable("the control plane is starting"))?;
+        self.store(restarts::change(&world, self.shared.now(), request.into_inner()))
+            .await?;
+        Ok(Response::new(wire::RestartsStored {}))
     }
 
     async fn report_traffic(&self, request: Request<wire::Traffic>) -> Result<Response<wire::TrafficReceived>, Status> {

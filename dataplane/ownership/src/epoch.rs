@@ -24,6 +24,7 @@ pub struct OwnedEpoch {
     is_awaited: AtomicBool,
     /// Whether the lease has expired since the owner last asked.
     has_lapsed: AtomicBool,
+    has_waited: AtomicBool,
 }
 
 /// Answer to a renewal, and the time at which the renewal was sent.
@@ -40,6 +41,7 @@ impl OwnedEpoch {
             has_answer: AtomicBool::new(false),
             is_awaited: AtomicBool::new(true),
             has_lapsed: AtomicBool::new(false),
+            has_waited: AtomicBool::new(false),
         }
     }
 
@@ -72,6 +74,15 @@ impl OwnedEpoch {
     /// has expired or the disks of the log are full, so that an idle tenant uses no processor time.
     pub fn set_awaited(&self, is_awaited: bool) {
         self.is_awaited.store(is_awaited, Ordering::Release);
+    }
+
+    pub(crate) fn note_waited(&self) {
+        self.has_waited.store(true, Ordering::Release);
+    }
+
+    /// Whether the wait-out is known to be over, so that all earlier leases have expired.
+    pub fn has_waited(&self) -> bool {
+        self.has_waited.load(Ordering::Acquire)
     }
 
     /// Returns whether the lease has expired since the last call, even if it was renewed again.

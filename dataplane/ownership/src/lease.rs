@@ -60,6 +60,13 @@ impl Lease {
         self.read_at = now;
     }
 
+    /// Notes in the shared epoch if the wait-out was over at the last reading of the clocks. A later time may be after a jump.
+    pub(super) fn tell_wait_out(&self) {
+        if self.is_visible(self.read_at) {
+            self.owned.note_waited();
+        }
+    }
+
     /// Extends the lease after a record or renewal has succeeded. `first_sent`: the time of its first attempt.
     pub(super) fn extend(&self, first_sent: BootTime) {
         self.owned.extend(first_sent);

@@ -82,6 +82,8 @@ pub enum Obstacle {
     Stranded,
     /// The newest snapshot has a newer engine version.
     NewerSnapshot,
+    /// The data needs far more memory than the shard has. Ends with a higher limit, or a smaller snapshot.
+    TooLarge,
 }
 
 /// State of a replica that follows.
@@ -336,7 +338,7 @@ impl Phase {
             Self::Stopped(Why::Outdated) => Standing::Outdated,
             Self::Stopped(Why::Deleted | Why::Misconfigured | Why::Damaged) => Standing::Broken,
             Self::Waking(step, _) | Self::Awake(step) => match step {
-                Step::Loading(Some(Obstacle::Stranded)) => Standing::Broken,
+                Step::Loading(Some(Obstacle::Stranded | Obstacle::TooLarge)) => Standing::Broken,
                 Step::Loading(Some(Obstacle::NewerSnapshot)) => Standing::Outdated,
                 Step::Loading(None | Some(Obstacle::NoRoom | Obstacle::NoSnapshot)) | Step::CatchingUp => {
                     Standing::Loading
@@ -467,7 +469,7 @@ impl Wake {
     fn after(self, event: Event, step: Step, now: BootTime) -> Option<Self> {
         match (self, event, step) {
             // These obstacles outlast any client timeout, so requests fail at once with the reason.
-            (_, _, Step::Loading(Some(Obstacle::Stranded | Obstacle::NewerSnapshot))) => None,
+            (_, _, Step::Loading(Some(Obstacle::Stranded | Obstacle::NewerSnapshot | Obstacle::TooLarge))) => None,
             (_, Event::Serving, Step::Owning) => None,
             (Self::Behind, _, _) | (_, Event::ServedElsewhere, _) if step != Step::Owning => {
                 matches!(step, Step::Loading(_) | Step::CatchingUp).then_some(Self::Behind)

@@ -251,8 +251,9 @@ impl Pipeline {
         self.lease.note_clocks(now, jumped_at);
     }
 
-    /// Tells the thread that renews whether to wake the owner for the next answer.
+    /// Tells the thread that renews whether the wait-out is over, and whether to wake the owner for the next answer.
     pub fn note_awaited(&self, now: BootTime) {
+        self.lease.tell_wait_out();
         let is_steady = self.standing(now) == Standing::Primary && self.may_write(0) && self.is_drained();
         self.lease.owned().set_awaited(!is_steady);
     }

@@ -20,6 +20,7 @@ mod modules;
 mod plugin_logs;
 mod plugins;
 mod renewal;
+mod restarts;
 mod session;
 #[cfg(test)]
 mod tests;
@@ -232,6 +233,7 @@ impl Control {
             never = self.connect_all(node, channels) => never,
             never = self.report_all_usage(&node.tenants) => never,
             never = Box::pin(self.report_plugin_logs(node)) => never,
+            never = Box::pin(self.report_restarts(&node.tenants)) => never,
         }
     }
 

@@ -186,5 +186,21 @@ pub mod nodes_client {
                 .insert(GrpcMethod::new("tenure.control.v1.Nodes", "ReportTraffic"));
             self.inner.unary(req, path, codec).await
         }
+        /// Stores events about processes of tenants that have failed. Is repeated after an error, so one can arrive twice. Since 0.2.
+        pub async fn report_restarts(
+            &mut self,
+            request: impl tonic::IntoRequest<::tenure_wire::control_v1::Restarts>,
+        ) -> std::result::Result<tonic::Response<::tenure_wire::control_v1::RestartsStored>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/tenure.control.v1.Nodes/ReportRestarts");
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.control.v1.Nodes", "ReportRestarts"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }

@@ -56,6 +56,11 @@ pub trait Child: Send + Sync {
         Ok(())
     }
 
+    /// Whether nothing of it runs any more once it has [ended](Self::end).
+    fn can_be_killed(&self) -> bool {
+        false
+    }
+
     /// Kills the process unless it has ended. Returns `None` until it has freed its memory. Fails with [`io::ErrorKind::OutOfMemory`] if it
     /// was a tenant that the kernel is known to have killed for its memory.
     fn end(&self) -> io::Result<Option<ExitStatus>>;

@@ -27,6 +27,7 @@ use futures::future::join_all;
 use tenure_tenant::UsersLease;
 use tenure_tenant::messages::{Amounts, Order, Platform};
 use tenure_types::{StreamId, TenantId, TenantLoad};
+use tenure_wire::control_v1::TenantRestart;
 use tokio::sync::mpsc;
 use tokio::sync::watch::{Receiver, Sender};
 
@@ -41,6 +42,9 @@ use crate::plugins::Attached;
 use crate::process::Process;
 use crate::reports::Stuck;
 
+/// Maximum number of failures that wait for the control plane.
+const EVENTS_MAX: usize = 1024;
+
 /// Running tenants of a node.
 #[derive(Debug)]
 pub(crate) struct Tenants {
@@ -50,6 +54,9 @@ pub(crate) struct Tenants {
     pub(crate) users_lease: UsersLease,
     platform: Sender<Arc<Platform>>,
     all: Mutex<All>,
+    events: mpsc::Sender<TenantRestart>,
+    /// Failures of which the control plane has not heard.
+    pub(crate) unreported: tokio::sync::Mutex<mpsc::Receiver<TenantRestart>>,
 }
 
 #[derive(Debug)]
@@ -82,7 +89,10 @@ impl Tenants {
             restarts: BTreeMap::new(),
             alive: Some(alive),
         };
+        let (events, unreported) = mpsc::channel(EVENTS_MAX);
         Arc::new(Self {
+            events,
+            unreported: unreported.into(),
             process: Arc::new(process),
             services: Arc::new(services),
             users_lease: UsersLease::default(),
@@ -104,8 +114,10 @@ impl Tenants {
             Some(link) => link,
             None => {
                 let alive = all.alive.clone().ok_or(Undelivered::Busy)?;
-                all.restarts.get(&layout.tenant).map_or(Ok(()), Restarts::check_pause)?;
-                let link = supervisor::start(self, layout, probation, alive)?;
+                let restarts = all.restarts.get(&layout.tenant);
+                restarts.map_or(Ok(()), Restarts::check_pause)?;
+                let lacks_memory = restarts.is_some_and(Restarts::lacks_memory);
+                let link = supervisor::start(self, layout, (probation, lacks_memory), alive)?;
                 link.orders.send(Order::Platform(Arc::clone(&self.platform.borrow())));
                 link.tick(Vec::new(), &self.users_lease);
                 all.running.insert(layout.tenant, Arc::downgrade(&link));

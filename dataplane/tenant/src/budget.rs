@@ -151,6 +151,8 @@ pub struct Pools {
     pub memory_bytes: Arc<Pool>,
     /// Effects that were applied to an image and have no verdict of the log yet.
     uncommitted_bytes: Arc<Pool>,
+    /// Data that replicas have loaded beyond their limits.
+    excess_bytes: Arc<Pool>,
     /// Connections that have ended, and whose clients may still send.
     pub closer: Closer,
 }
@@ -161,6 +163,7 @@ pub(crate) struct Budget {
     pub(crate) connections: Share,
     pub(crate) memory_bytes: Share,
     pub(crate) uncommitted_bytes: Share,
+    pub(crate) excess_bytes: Share,
     pub(crate) quotas: Arc<TenantQuotas>,
     /// Permits to load a snapshot.
     pub(crate) loads: Semaphore,
@@ -206,8 +209,15 @@ impl Pools {
             connections: Pool::new(connections_max.saturating_sub(2 * seats), CONNECTIONS_GUARANTEED),
             memory_bytes: Pool::new(memory_bytes_max, MEMORY_BYTES_GUARANTEED),
             uncommitted_bytes: Pool::new(memory_bytes_max / 2, UNCOMMITTED_BYTES_GUARANTEED),
+            excess_bytes: Pool::new(0, 0),
             closer: Closer::new(seats),
         }
+    }
+
+    /// Lets replicas load so much beyond their limits, all together.
+    pub(crate) fn with_excess(self, bytes_max: usize) -> Self {
+        let excess_bytes = Pool::new(bytes_max, 0);
+        Self { excess_bytes, ..self }
     }
 }
 
@@ -218,6 +228,7 @@ impl Budget {
             connections: share(&pools.connections),
             memory_bytes: share(&pools.memory_bytes),
             uncommitted_bytes: share(&pools.uncommitted_bytes),
+            excess_bytes: share(&pools.excess_bytes),
             quotas,
             loads: Semaphore::new(LOADS_MAX),
             reload_checks: Semaphore::new(1),
@@ -264,6 +275,7 @@ impl Pools {
             connections: Pool::new(connections, 0),
             memory_bytes: Pool::new(memory_bytes, 0),
             uncommitted_bytes: Pool::new(memory_bytes / 2, 0),
+            excess_bytes: Pool::new(memory_bytes, 0),
             closer: Closer::new(Self::TEST_SEATS),
         }
     }

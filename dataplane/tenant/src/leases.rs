@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 pub(crate) use self::pulse::{Pulse, STUCK_AFTER};
 use crate::clocks::Clocks;
-use crate::messages::Notice;
+use crate::messages::{Notice, Renewal};
 use crate::node::Node;
 
 /// Epochs that a tenant owns. Shared by its workers and the thread that takes its orders.
@@ -67,12 +67,16 @@ impl Leases {
                 return false;
             };
             if !epoch.thread.is_stuck(now) {
-                let (renewal, wakes_owner) = owned.renewal(now);
+                let (renew, wakes_owner) = owned.renewal(now);
                 if wakes_owner {
                     epoch.wake_owner.notify_one();
                 }
                 epoch.first_sent.get_or_insert(now);
-                renewals.push((renewal, owned.lease_end()));
+                renewals.push(Renewal {
+                    renew,
+                    lease_end: owned.lease_end(),
+                    has_waited: owned.has_waited(),
+                });
             }
             true
         });

@@ -95,8 +95,8 @@ pub enum Notice {
     Stuck(BTreeSet<StreamId>),
     /// First login of a client or of another replica.
     LoggedIn,
-    /// Replaces the epochs that the node renews at its next ticks, each with the end of its lease. Answers each [`Order::Tick`].
-    Renew(Vec<(Renew, Option<BootTime>)>),
+    /// Replaces the epochs that the node renews at its next ticks. Answers each [`Order::Tick`].
+    Renew(Vec<Renewal>),
     /// Replaces the watched streams. `true`: the tenant has a replica of the stream here.
     Watch(BTreeMap<StreamId, bool>),
     /// Requests the status of a watched stream within this time, even if nothing changes.
@@ -146,8 +146,21 @@ pub struct Start {
     pub seed: u64,
     /// Jumps of the clocks that the node has seen.
     pub jumps: Jumps,
+    /// Memory that its replicas may load beyond their limits, all together.
+    pub excess_bytes_max: u64,
     /// Channel for the [`LogCall`]s of each worker.
     pub logs: Vec<Passed<UnixStream>>,
+}
+
+/// Epoch that a tenant owns.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Renewal {
+    /// Request that renews it.
+    pub renew: Renew,
+    /// End of its lease. `None` before the start.
+    pub lease_end: Option<BootTime>,
+    /// Whether its wait-out is over. Only then may the node release it, once the process is gone.
+    pub has_waited: bool,
 }
 
 /// All that a node tells a tenant regularly. It is one message, because each one wakes the process.

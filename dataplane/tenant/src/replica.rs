@@ -13,6 +13,7 @@ mod commit;
 mod config;
 mod denials;
 mod export;
+mod fit;
 mod follow;
 mod freshness;
 mod growth;
@@ -61,6 +62,7 @@ use tenure_scripts::{Compiler, UNPAUSED_MAX};
 use tenure_types::{BootTime, EvictionPolicy, Incarnation, Owner, StreamId};
 
 use self::export::Exports;
+use self::fit::Fit;
 use self::growth::Growth;
 use self::health::Health;
 use self::idle::Use;
@@ -164,6 +166,7 @@ pub(crate) struct Replica {
     life: Cell<Life>,
     used: Use,
     health: Health,
+    fit: Fit,
     growth: Growth,
     sleep: Sleep,
     /// Effects without a verdict, as part of the tenant's budget.
@@ -205,6 +208,7 @@ impl Replica {
             life: Cell::new(Life::new(can_sleep, parts.config.lease, clock.boot())),
             used: Use::default(),
             health: Health::default(),
+            fit: Fit::new(budget),
             growth: Growth::default(),
             sleep: Sleep::default(),
             uncommitted_bytes: budget.uncommitted_bytes.take_anyway(0),
@@ -388,6 +392,8 @@ impl Replica {
             state.image.memory_bytes()
         };
         self.tallies.memory_peak(memory_bytes);
+        // Data that is served stays, however large it is.
+        let _ = self.count_excess();
         let trouble = self.reporting.trouble.borrow().clone().map(|reason| Refused {
             cluster: ClusterName::of(&self.cluster()),
             stream: Some(self.config.stream),

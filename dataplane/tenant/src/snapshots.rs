@@ -50,6 +50,8 @@ pub struct Reading {
     pub read_bytes: u64,
     /// Bytes charged by the log for the records that the snapshot replaces.
     pub appended_bytes: u64,
+    /// Memory that its data needs.
+    pub memory_bytes: u64,
 }
 
 /// Data of a shard, up to a position of its stream.

@@ -171,6 +171,14 @@ def machines_are_lost():
         return gaps
 
     m1.run("tenure cluster update shop --replicas 2 --wait")
+    for machine, signal in zip(machines[1:], ["KILL", "STOP"]):
+        m1.attempt(f"tenure cluster failover shop --to data-{machine.name[1]} --wait")
+        # A node learns of a new epoch at its next tick.
+        load.wait_for_writes()
+        load.during(f"the primary's process gets SIG{signal}", lambda: machine.run(f"pkill -{signal} --exact tenure-tenant"))
+        machine.attempt("pkill -CONT --exact tenure-tenant")
+        m1.wait_until_healthy()
+    m1.run("tenure event list", "tenant-restarted", "on data-2 has failed", "signal: 9")
     for machine in machines:
         others = [other for other in machines if other is not machine]
         for other in others:

@@ -2,7 +2,7 @@
 //! Guarantees that a replica is not removed while it is the primary or is about to become it.
 
 use tenure_control_model::{Change, NodePolicy, Replica, Shard, Standing, Write};
-use tenure_types::NodeId;
+use tenure_types::{Check, NodeId};
 
 use super::event;
 use crate::handover::{hand_over, is_failing_over, is_handing_over, most_advanced, withdrawn};
@@ -58,6 +58,8 @@ fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>
     }
     let standing = view.seen(shard, old.node).map(|seen| seen.standing);
     let is_useless = matches!(standing, Some(Standing::Broken | Standing::Outdated)) && owner != Some(old.node);
+    // One that can't load holds nothing, even if the log still names it. Only the move may let its limit rise.
+    let is_useless = is_useless || view.failure(old.node, Check::Memory(shard.stream)).is_some();
     // Don't wait if the shard has no owner or the old replica has failed: nothing is lost, and the new replica might never follow.
     if owner.is_some() && !is_useless {
         let waiting = not_started(view, cluster, new).or_else(|| not_following(view, new));

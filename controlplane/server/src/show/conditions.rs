@@ -67,6 +67,13 @@ fn unavailable(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding>
     let (Some((_, owner)), Some(lease)) = (stream.owned, stream.lease) else {
         return failed("NoPrimary", format!("shard {name} has had no primary yet"));
     };
+    // Replicas that can load it come first.
+    if let Some(Some(too_large)) = live_nodes(view, shard)
+        .map(|node| too_large(view, cluster, shard, node))
+        .min()
+    {
+        return failed("DataTooLarge", too_large);
+    }
     if view.is_asleep(shard) {
         let lacks_store = |node| {
             view.process(&data_node(node))
@@ -102,6 +109,12 @@ fn unavailable(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding>
         }
     }
     let node = data_node(owner.node);
+    let failed = |reason, message| {
+        failed(
+            reason,
+            with_cause(message, view.last_refusal(cluster, shard, owner.node)),
+        )
+    };
     if stream.released {
         return failed(
             "NoPrimary",
@@ -127,6 +140,19 @@ fn unavailable(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding>
         "PrimaryNotReady",
         format!("{node} owns shard {name} but does not serve it yet"),
     )
+}
+
+fn with_cause(message: String, cause: Option<&str>) -> String {
+    message + &cause.map(|cause| format!(": {cause}")).unwrap_or_default()
+}
+
+/// Returns the message if the data of a shard doesn't fit into its replica on a node.
+fn too_large(view: &View, cluster: &Cluster, shard: &Shard, node: NodeId) -> Option<String> {
+    let (reason, node) = (view.failure(node, Check::Memory(shard.stream))?, data_node(node));
+    Some(format!(
+        "shard {} cannot be loaded on {node}: {reason}. Raise that with `tenure cluster update {} --memory`",
+        shard.name, cluster.name
+    ))
 }
 
 /// Returns the live nodes that report a replica of the shard.
@@ -210,6 +236,9 @@ fn not_ready(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding> {
                 format!("the replica of shard {name} on {node} refuses reads: {reason}"),
             );
         }
+        if let Some(too_large) = too_large(view, cluster, shard, replica.node) {
+            return failed("DataTooLarge", too_large);
+        }
         match role(view, shard, replica) {
             ReplicaRole::Primary | ReplicaRole::Replica | ReplicaRole::Asleep | ReplicaRole::Waking => {}
             ReplicaRole::Lost => {
@@ -230,7 +259,11 @@ fn not_ready(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding> {
             | ReplicaRole::Lapsed
             | ReplicaRole::Sealed
             | ReplicaRole::Leaving => {
-                return failed("ReplicaNotReady", format!("shard {name} is not ready on {node}"));
+                let cause = view.last_refusal(cluster, shard, replica.node);
+                return failed(
+                    "ReplicaNotReady",
+                    with_cause(format!("shard {name} is not ready on {node}"), cause),
+                );
             }
         }
     }

@@ -54,7 +54,7 @@ pub(super) fn component(view: &View) -> Component {
                     );
                 }
                 // Other components have these.
-                Check::Forwarding(_) | Check::Writes(_) | Check::Reads(_) => {}
+                Check::Forwarding(_) | Check::Writes(_) | Check::Reads(_) | Check::Memory(_) => {}
             }
         }
     }
@@ -105,7 +105,7 @@ mod tests {
             |node| Check::Forwarding(NodeId::new(node)),
         );
         // The first node has the primary of stream 1, the second its replica, and the third nothing.
-        let cases: [(&[usize], &[Check], &str); 9] = [
+        let cases: [(&[usize], &[Check], &str); 10] = [
             (&[2], &[log(0), log(7)], "Degraded LogProbeFails*1"),
             (&[0], &[log(0)], "Degraded LogProbeFails*1, Down WritesFail*1"),
             (&[0, 1, 2], &[log(7)], "Down LogProbeFails*3"),
@@ -114,6 +114,7 @@ mod tests {
             (&[2], &[to(9)], ""),
             (&[0], &[Check::Writes(stream(1))], "Down WritesRefused*1"),
             (&[1], &[Check::Reads(stream(1))], "Degraded ReplicaStale*1"),
+            (&[1], &[Check::Memory(stream(1))], "Degraded DataTooLarge*1"),
             (&[0], &[Check::Wake(stream(1))], "Degraded CannotSleep*1"),
         ];
         for (nodes, checks, expected) in cases {

@@ -147,6 +147,10 @@ pub enum Unavailable {
         "CLUSTERDOWN The cluster is asleep, and its node has no free memory to wake it. Nothing was executed: try again later"
     )]
     NoRoom,
+    #[error(
+        "CLUSTERDOWN The shard cannot load its data, which needs more memory than its limit. Nothing was executed: raise the limit"
+    )]
+    TooLarge,
     #[error("CLUSTERDOWN The shard has no primary that can be reached. Nothing was executed: try again later")]
     NoPrimary,
     #[error("CLUSTERDOWN Hash slot not served")]
@@ -440,6 +444,7 @@ impl Status {
             (Phase::Stopped(Why::Damaged), _) => Unavailable::Damaged,
             (_, Some(Obstacle::Stranded)) => Unavailable::Stranded,
             (_, Some(Obstacle::NoRoom)) => Unavailable::NoRoom,
+            (_, Some(Obstacle::TooLarge)) => Unavailable::TooLarge,
             _ if self.standing == Standing::Lapsed => Unavailable::Lapsed,
             _ if self.facts.is_stale => Unavailable::Stale,
             _ if self.facts.awaits_log => Unavailable::AwaitsLog,

@@ -14,7 +14,7 @@ fn at(seconds: u64) -> BootTime {
     START.saturating_add(Duration::from_secs(seconds))
 }
 
-const EVENTS: [Event; 31] = [
+const EVENTS: [Event; 32] = [
     Event::ChangeExpected,
     Event::Resumed,
     Event::Idle(Clients::Direct),
@@ -29,6 +29,7 @@ const EVENTS: [Event; 31] = [
     Event::Obstructed(Some(Obstacle::NoSnapshot)),
     Event::Obstructed(Some(Obstacle::Stranded)),
     Event::Obstructed(Some(Obstacle::NewerSnapshot)),
+    Event::Obstructed(Some(Obstacle::TooLarge)),
     Event::Progressed,
     Event::FarFromParents,
     Event::CloseToParents,
@@ -262,6 +263,7 @@ fn phase_named(name: &str) -> (Life, Option<Validity>) {
         "no-room" => (blocked_by(Obstacle::NoRoom), None),
         "no-snapshot" => (blocked_by(Obstacle::NoSnapshot), None),
         "stranded" => (blocked_by(Obstacle::Stranded), None),
+        "too-large" => (blocked_by(Obstacle::TooLarge), None),
         "newer-snapshot" => (blocked_by(Obstacle::NewerSnapshot), None),
         "catching-up" => (vec![Event::Loaded], None),
         "following" => (FOLLOW.to_vec(), None),

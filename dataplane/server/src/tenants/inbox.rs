@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use prost::Message;
-use tenure_log::Renew;
+use tenure_log::{Release, Renew};
 use tenure_ownership::Standing;
-use tenure_tenant::messages::{Amounts, Notice, Passed, PluginId, Refused, ReplicaReport, Reply};
+use tenure_tenant::messages::{Amounts, Notice, Passed, PluginId, Refused, Renewal, ReplicaReport, Reply};
 use tenure_tenant::observe::{Watcher, Watchers};
 use tenure_types::{BootTime, GroupId, Incarnation, StreamId, TenantId, TenantLoad};
 use tokio::runtime::Handle;
@@ -107,7 +107,7 @@ struct Known {
     /// Streams of all layouts that it was given. It may read them: a stream never goes to another tenant.
     readable: BTreeSet<StreamId>,
     plugins: BTreeMap<PluginId, Weak<Attached>>,
-    renewals: Vec<(Renew, Option<BootTime>)>,
+    renewals: Vec<Renewal>,
     load: Option<TenantLoad>,
     /// Streams that the tenant has called stuck, and those that the reports have as stuck.
     stuck: BTreeSet<StreamId>,
@@ -379,15 +379,30 @@ impl Inbox {
     pub(super) fn renewals(&self, now: BootTime) -> Vec<Renew> {
         let known = lock(&self.known);
         let is_due = known.silent_ticks <= RENEWED_TICKS_MAX && self.end().is_none();
-        let own = known
-            .renewals
-            .iter()
-            .filter(|(renew, _)| is_due && known.has(renew.stream));
-        let renewal = |(renew, end): &(Renew, Option<BootTime>)| Renew {
-            under_lease: end.is_some_and(|end| now < end),
-            ..*renew
+        let renew = |renewal: &Renewal| Renew {
+            under_lease: renewal.lease_end.is_some_and(|end| now < end),
+            ..renewal.renew
         };
-        own.map(renewal).collect()
+        known.own_renewals().filter(|_| is_due).map(renew).collect()
+    }
+
+    /// Returns the epochs that may be released when the process is gone. Not those of a cluster that can sleep: its replicas would take
+    /// that for the start of sleep, and drop their data.
+    pub(super) fn releases(&self) -> Vec<Release> {
+        let known = lock(&self.known);
+        let waited = known.own_renewals().filter(|renewal| renewal.has_waited);
+        let release = |Renewal { renew, .. }: &Renewal| Release {
+            stream: renew.stream,
+            epoch: renew.epoch,
+            incarnation: renew.incarnation,
+        };
+        (waited.map(release).filter(|release| !known.may_sleep(release.stream))).collect()
+    }
+
+    /// Returns the names of the clusters that have a replica in the process.
+    pub(super) fn cluster_names(&self) -> BTreeSet<String> {
+        let replicas = &lock(&self.known).replicas;
+        replicas.values().map(|granted| granted.cluster.name.clone()).collect()
     }
 
     pub(super) fn may_read(&self, stream: StreamId) -> bool {
@@ -448,6 +463,10 @@ impl Inbox {
 impl Known {
     fn has(&self, stream: StreamId) -> bool {
         self.replicas.contains_key(&stream)
+    }
+
+    fn own_renewals(&self) -> impl Iterator<Item = &Renewal> {
+        self.renewals.iter().filter(|renewal| self.has(renewal.renew.stream))
     }
 
     fn may_sleep(&self, stream: StreamId) -> bool {

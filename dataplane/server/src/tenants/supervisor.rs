@@ -1,6 +1,7 @@
 //! Life of a tenant's process: starts it, takes its notices, and ends it.
 //! Guarantees that its replicas count as ended only when the process is gone, with its sockets and its memory. So no stream has two
-//! replicas on a node, and no reservation is used twice.
+//! replicas on a node, and no reservation is used twice. Only then are its epochs released, so that no successor waits for their leases: see
+//! `NodeReleasesAfterEnd` in the model.
 //!
 //! ```text
 //!   started ──▶ runs ──unneeded, evicted, or failed──▶ killed ──gone──▶ its replicas have ended
@@ -16,10 +17,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use futures::stream::{self, FuturesUnordered};
 use tenure_channel::{Closed, Receiver, Sender, Trust};
+use tenure_log::Release;
 use tenure_tenant::error_chain;
 use tenure_tenant::messages::{Notice, Order, Start};
+use tenure_wire::control_v1 as wire;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, error};
@@ -27,7 +30,7 @@ use tracing::{debug, error};
 use super::inbox::Inbox;
 use super::{Link, Probation, Tenants, Undelivered, log_calls};
 use crate::layout::ClusterLayout;
-use crate::process::Program;
+use crate::process::{Process, Program};
 use crate::task::Task;
 
 /// Limits of a tenant on its channel for notices. The measurements of a replica have a few KiB.
@@ -46,6 +49,15 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Time without a failure after which the pause is the shortest again, and the failures are forgotten.
 const FORGET_AFTER: Duration = Duration::from_secs(900);
+
+/// Minimum interval between the events of a tenant whose pause is the longest.
+const EVENT_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Maximum number of clusters that get an event about one failure.
+const EVENT_CLUSTERS_MAX: usize = 16;
+
+/// Maximum number of releases in flight for a process that is gone.
+const RELEASES_MAX: usize = 16;
 
 /// Reason why a process ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,6 +95,8 @@ pub(crate) struct Restarts {
     last: Failure,
     failed_at: Instant,
     pause: Duration,
+    /// Time of the last failure that became an event.
+    told_at: Instant,
 }
 
 impl Failure {
@@ -101,15 +115,35 @@ impl Failure {
 impl Restarts {
     fn after(before: Option<Self>, tenant_name: &str, last: Failure) -> Self {
         let before = before.filter(Self::is_recent);
-        let (mut counts, pause) = before.map_or(([0; 3], PAUSE_MIN), |before| (before.counts, before.pause * 2));
+        let (mut counts, pause) =
+            (before.as_ref()).map_or(([0; 3], PAUSE_MIN), |before| (before.counts, before.pause * 2));
+        let failed_at = Instant::now();
+        let told_at = before.map(|before| before.told_at);
         counts[last.kind()] += 1;
         Self {
             tenant_name: tenant_name.to_owned(),
             counts,
             last,
-            failed_at: Instant::now(),
+            failed_at,
             pause: pause.min(PAUSE_MAX),
+            told_at: (told_at.filter(|at| pause > PAUSE_MAX && failed_at - *at < EVENT_INTERVAL)).unwrap_or(failed_at),
         }
+    }
+
+    /// Returns the last failure for the control plane, unless the tenant keeps failing and has had an event lately.
+    fn event(&self, inbox: &Inbox) -> Option<wire::TenantRestart> {
+        (self.told_at == self.failed_at).then(|| wire::TenantRestart {
+            tenant: inbox.tenant.get(),
+            clusters: inbox.cluster_names().into_iter().take(EVENT_CLUSTERS_MAX).collect(),
+            reason: self.last.to_string(),
+            count: self.counts.iter().sum(),
+            pause_millis: u64::try_from(self.pause.as_millis()).unwrap_or(u64::MAX),
+        })
+    }
+
+    /// Whether its processes keep running out of memory.
+    pub(super) fn lacks_memory(&self) -> bool {
+        self.is_recent() && self.counts[Failure::Memory { excess_bytes: 0 }.kind()] > 1
     }
 
     pub(super) fn is_recent(&self) -> bool {
@@ -138,7 +172,7 @@ struct Supervisor {
 pub(super) fn start(
     tenants: &Arc<Tenants>,
     of: &ClusterLayout,
-    probation: Option<Probation>,
+    (probation, lacks_memory): (Option<Probation>, bool),
     alive: mpsc::Sender<Infallible>,
 ) -> io::Result<Arc<Link>> {
     let (process, (own, theirs)) = (&tenants.process, UnixStream::pair()?);
@@ -150,6 +184,12 @@ pub(super) fn start(
         settings: process.settings.clone(),
         seed: process.seeds.split(),
         jumps: process.clock.jumps(),
+        // Without any, a shard that doesn't fit says so, and no longer takes the tenant's other clusters with it.
+        excess_bytes_max: if lacks_memory {
+            0
+        } else {
+            process.memory.allowance_bytes / 2
+        },
         logs: logs.into_iter().map(Into::into).collect(),
     })));
     let inbox = Inbox::new(of, Arc::clone(process), Arc::clone(&tenants.services));
@@ -163,6 +203,12 @@ pub(super) fn start(
     Ok(Link::new(orders, inbox))
 }
 
+/// Releases epochs. One that fails only costs its successor a wait.
+async fn release(process: Arc<Process>, epochs: Vec<Release>) {
+    let calls = stream::iter(epochs).map(|epoch| process.log.release(epoch));
+    calls.buffer_unordered(RELEASES_MAX).count().await;
+}
+
 impl Supervisor {
     async fn run(
         mut self,
@@ -172,16 +218,25 @@ impl Supervisor {
         mut probation: Option<Probation>,
     ) {
         let inbox = Arc::clone(&self.inbox);
-        // 1. Run the process until it has to end. 2. Kill it, and wait until it is gone. 3. Note why. 4. End its replicas.
+        // 1. Run the process until it has to end. 2. Kill it, and wait until it is gone. 3. Release its epochs. 4. Note why. 5. End its replicas.
         let failure = match inbox.process.launch(Program::Tenant, inbox.tenant, socket).await {
             Ok(child) => {
                 let child = Arc::clone(inbox.child.get_or_init(|| child));
                 // Until it is served, it has got no data, no code and no client of its tenant.
                 inbox.bound(None);
                 let closed = self.serve(logs, &orders, &mut probation).await;
-                match (closed, inbox.process.end(child).await) {
+                let ended = (inbox.process.end(Arc::clone(&child)).await).map_err(|error| error.kind());
+                if child.can_be_killed() && matches!(ended, Ok(_) | Err(io::ErrorKind::OutOfMemory)) {
+                    drop(
+                        inbox
+                            .process
+                            .for_log
+                            .spawn(release(Arc::clone(&inbox.process), inbox.releases())),
+                    );
+                }
+                match (closed, ended) {
                     (None, _) => Failure::Crashed(String::new()),
-                    (_, Err(error)) if error.kind() == io::ErrorKind::OutOfMemory => Failure::OutOfMemory {
+                    (_, Err(io::ErrorKind::OutOfMemory)) => Failure::OutOfMemory {
                         memory_bytes_max: inbox.bounds().map_or(0, |bounds| bounds.memory_bytes_max),
                     },
                     (Some(Closed::ByPeer), Ok(status)) => Failure::Crashed(status.to_string()),
@@ -202,6 +257,8 @@ impl Supervisor {
             if let End::Failed(failure) = &end {
                 let restarts = Restarts::after(all.restarts.remove(&inbox.tenant), tenant, failure.clone());
                 error!(tenant, reason = %failure, pause = ?restarts.pause, "the process of a tenant has failed");
+                // Events are lost if the control plane is away for long.
+                let _ = restarts.event(&inbox).map(|event| tenants.events.try_send(event));
                 all.restarts.insert(inbox.tenant, restarts);
             }
         }
@@ -257,5 +314,28 @@ impl Supervisor {
             never = observing => never,
             never = proving => never,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tenant_that_keeps_failing_gets_few_events_and_no_excess_after_the_second_lack_of_memory() {
+        let (mut restarts, mut told, mut strict) = (None, Vec::new(), Vec::new());
+        for number in 1..=25 {
+            let failure = if number < 5 {
+                Failure::Stuck
+            } else {
+                Failure::Memory { excess_bytes: 1 }
+            };
+            let next = Restarts::after(restarts, "red", failure);
+            told.extend((next.told_at == next.failed_at).then_some(number));
+            strict.extend(next.lacks_memory().then_some(number));
+            tokio::time::advance(next.pause).await;
+            restarts = Some(next);
+        }
+        assert_eq!((&told[..], strict[0]), (&[1, 2, 3, 4, 5, 6, 7, 8, 9, 20][..], 6));
     }
 }

@@ -107,8 +107,11 @@ fn load(
     image.begin_turn(manifest.written_at, Mode::Replica);
     let on_progress = |read_bytes| on_progress(manifest, read_bytes);
     on_progress(0);
-    let mut file = FileReader::new(socket, &on_progress);
     let (is_whole, mut others) = (subset.slots == Slots::all(), 0);
+    if is_whole && manifest.memory_bytes > subset.memory_bytes_max as u64 {
+        return Err(Answer::TooLarge);
+    }
+    let mut file = FileReader::new(socket, &on_progress);
     let wanted = |key: &[u8], _| {
         let is_wanted = is_whole || subset.slots.has_key(key);
         others += u64::from(!is_wanted);

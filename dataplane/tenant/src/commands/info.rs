@@ -222,7 +222,7 @@ mod tests {
         server.replica.load_for_tests(Reading {
             bytes: 800,
             read_bytes: 100,
-            appended_bytes: 0,
+            ..Reading::default()
         });
         assert_eq!(
             loading(&mut server),

@@ -81,7 +81,7 @@ impl ReplicaReport {
             plugin: None,
             reason: short(&trouble.reason),
         });
-        let own = [Check::Writes(stream), Check::Reads(stream), Check::Wake(stream)];
+        let own = [Check::Writes, Check::Reads, Check::Wake, Check::Memory].map(|check| check(stream));
         let failed = self.failed_check.filter(|failed| own.contains(&failed.check));
         self.failed_check = failed.map(|FailedCheck { check, reason }| FailedCheck {
             check,

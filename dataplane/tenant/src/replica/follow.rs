@@ -36,6 +36,7 @@ pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
         if losses > replica.losses() {
             replica.advance(Event::Doubted);
         }
+        let began = Instant::now();
         let halted = tokio::select! {
             followed = follow_on(replica) => match followed { Err(halted) => halted },
             () = replica.signals.further_loss(losses) => continue,
@@ -47,6 +48,7 @@ pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
                 // The log node that answers `describe` may lag behind the one that reported the trim.
                 tokio::time::sleep(DESCRIBE_RETRY_AFTER).await;
             }
+            Halted::Unfit(unfit) => replica.wait_for_memory(unfit, began.elapsed()).await,
             Halted::Sealed => replica.redirect_clients(),
             Halted::Newer { .. } => {
                 error!(?replica, %halted, "the shard stops before a record of a newer engine version");
@@ -94,6 +96,7 @@ async fn follow_on(replica: &Replica) -> Result<Infallible, Halted> {
         .await?;
         note_losses(replica, &now);
         replica.note_tail(asked_at, now.tail);
+        replica.fit.unfit.set(None);
         replica.advance(Event::CaughtUp);
     }
     read_while(replica, |_| true).await?;
@@ -221,6 +224,9 @@ impl Replica {
             self.replay(lsn, record)
                 .map_err(|source| Broken::Unreadable { at: lsn, source })?;
             self.check_unsealed()?;
+            if self.state.borrow().loading.is_some() {
+                self.count_excess()?;
+            }
         }
         Ok(())
     }

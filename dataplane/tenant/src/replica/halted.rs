@@ -4,6 +4,8 @@ use tenure_log::{CreateRefused, EngineVersion, FenceRefused, Unsettled};
 use tenure_ownership::life::Why;
 use tenure_types::Lsn;
 
+use super::fit::Unfit;
+
 /// Reason why a replica can't continue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Broken {
@@ -83,6 +85,9 @@ pub(super) enum Halted {
         /// Newest version that this node supports.
         known: EngineVersion,
     },
+    /// The data needs more memory than the replica can get.
+    #[error(transparent)]
+    Unfit(#[from] Unfit),
     /// The image has the seal of its stream.
     #[error("the stream is sealed")]
     Sealed,

@@ -23,6 +23,9 @@ impl Replica {
     /// Returns what is wrong with a replica whose standing doesn't show that.
     pub(super) fn failed_check(&self) -> Option<FailedCheck> {
         let stream = self.stream();
+        if let Some(unfit) = self.fit.unfit.get() {
+            return Some(Check::Memory(stream).failed(unfit.to_string()));
+        }
         if self.is_stale() {
             let reason = format!(
                 "it can't reach the log, or is more than {} s behind",

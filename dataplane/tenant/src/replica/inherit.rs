@@ -168,7 +168,7 @@ impl<'h> Followed<'h> {
     async fn load(replica: &Replica, source: &'h Source) -> Result<Self, Interrupted> {
         let log = describe(replica, source.stream).await;
         let loaded = load(replica, source, &log).await;
-        if matches!(&loaded, Err(NoSnapshot::NoAnswer(error)) if error.is::<TooLarge>()) {
+        if matches!(loaded, Err(NoSnapshot::Unfit(_))) {
             return Err(TooLarge.into());
         }
         let snapshot = loaded.map_err(|reason| Interrupted::NoSnapshot {

@@ -19,14 +19,15 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::Replica;
-use super::halted::Broken;
+use super::fit::Unfit;
+use super::halted::{Broken, Halted};
 use super::inherit::{Heritage, inherit, room_bytes};
 use super::loss::note_losses;
 use super::state::image_options;
 use crate::background::drop_in_background;
 use crate::batches::Batches;
 use crate::error_chain;
-use crate::snapshots::{Reading, Snapshot, SnapshotsError};
+use crate::snapshots::{Reading, Snapshot, SnapshotsError, TooLarge};
 
 /// Pause before the snapshot store is asked again. Doubles after each attempt without success, up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -73,6 +74,9 @@ pub(super) enum NoSnapshot {
     /// The store may have a snapshot.
     #[error("waiting for the snapshot store, which returns no intact snapshot")]
     NoAnswer(#[source] SnapshotsError),
+    /// The keys need more memory than the replica can get.
+    #[error(transparent)]
+    Unfit(Unfit),
     /// The store has no snapshot of the stream.
     #[error("waiting for a snapshot, because there is none")]
     Missing,
@@ -126,7 +130,7 @@ pub(super) enum NoSnapshot {
 }
 
 /// Loads the initial data. Returns once the image has some.
-pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Broken> {
+pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Halted> {
     let own = Source::own(replica, Slots::all());
     let mut pause = PAUSE_MIN;
     loop {
@@ -137,6 +141,7 @@ pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Broken> {
                 replica.start_with(snapshot);
                 return Ok(());
             }
+            Err(NoSnapshot::Unfit(unfit)) => return Err(unfit.into()),
             Err(reason) => reason,
         };
         if let Some(heritage) = Heritage::of(replica) {
@@ -150,8 +155,8 @@ pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Broken> {
             continue;
         }
         let obstacle = match reason {
-            NoSnapshot::NoStore => return Err(Broken::NoSnapshots),
-            NoSnapshot::Overtaken => None,
+            NoSnapshot::NoStore => return Err(Broken::NoSnapshots.into()),
+            NoSnapshot::Overtaken | NoSnapshot::Unfit(_) => None,
             // The content of the store is unknown.
             NoSnapshot::NoAnswer(_) => Some(Obstacle::NoSnapshot),
             NoSnapshot::NewerEngine { .. } => Some(Obstacle::NewerSnapshot),
@@ -183,6 +188,8 @@ pub(super) async fn load(
         match loading.await.unwrap_or_else(late) {
             Ok(snapshot) => return Ok(Some(snapshot)),
             Err(NoSnapshot::NoStore | NoSnapshot::Missing) => {}
+            // The records lead to the same data.
+            Err(unfit @ NoSnapshot::Unfit(_)) => return Err(unfit),
             Err(reason) => {
                 let why = error_chain(&reason);
                 warn!(?replica, why, "loading all records from the log instead of a snapshot");
@@ -234,16 +241,39 @@ async fn load_newest(replica: &Replica, source: &Source, log: &Description) -> R
     let permit = replica.services.budget.loads.acquire().await;
     info!(?replica, "reading the newest snapshot");
     let asked_at = replica.clock().boot();
-    let options = image_options(&replica.cluster());
-    let reading = replica.state.borrow_mut().start_loading(log.appended_bytes);
-    let subset = Subset {
-        slots: source.slots.clone(),
-        memory_bytes_max: room_bytes(replica)
-            .filter(|_| source.stream != replica.stream())
-            .unwrap_or(usize::MAX),
+    let read = async |memory_bytes_max: usize| {
+        let (options, slots) = (image_options(&replica.cluster()), source.slots.clone());
+        let reading = replica.state.borrow_mut().start_loading(log.appended_bytes);
+        let (progress, subset) = (
+            reading.subscribe(),
+            Subset {
+                slots,
+                memory_bytes_max,
+            },
+        );
+        let newest = snapshots.newest(source.stream, subset, options, reading).await;
+        newest.map_err(|error| match error.is::<TooLarge>() {
+            true => {
+                let stored_bytes = progress.borrow().map_or(0, |reading| reading.memory_bytes);
+                NoSnapshot::Unfit(replica.unfit(stored_bytes.max(memory_bytes_max as u64)))
+            }
+            false => NoSnapshot::NoAnswer(error),
+        })
     };
-    let newest = snapshots.newest(source.stream, subset, options, reading);
-    let snapshot = newest.await.map_err(NoSnapshot::NoAnswer)?.ok_or(NoSnapshot::Missing)?;
+    let mut _borrowed = None;
+    let newest = if source.stream != replica.stream() {
+        read(room_bytes(replica).unwrap_or(usize::MAX)).await
+    } else {
+        match read(replica.own_bytes()).await {
+            Err(NoSnapshot::Unfit(unfit)) => {
+                let (memory_bytes_max, share) = replica.borrow_for(unfit).ok_or(NoSnapshot::Unfit(unfit))?;
+                _borrowed = Some(share);
+                read(memory_bytes_max).await
+            }
+            newest => newest,
+        }
+    };
+    let snapshot = newest?.ok_or(NoSnapshot::Missing)?;
     drop(permit);
     if let Err(reason) = check(replica, source, &snapshot, log.trim).await {
         drop_in_background(snapshot);
@@ -355,12 +385,13 @@ impl Replica {
         self.reporting.needed_bytes.set(0);
         // The limits may have changed since the snapshot was requested.
         self.apply_limits();
+        let _ = self.count_excess();
         self.reporting.note_trouble(None);
         self.advance(Event::Loaded);
     }
 
     /// Notes that the replica has no data to show because no snapshot can be used.
-    fn note_waiting(&self, obstacle: Option<Obstacle>, reason: &dyn std::error::Error) {
+    pub(super) fn note_waiting(&self, obstacle: Option<Obstacle>, reason: &dyn std::error::Error) {
         let why = error_chain(reason);
         if self.reporting.note_trouble(Some(why.clone())) {
             warn!(replica = ?self, why, "the shard has no initial data, retrying");

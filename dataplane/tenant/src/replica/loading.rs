@@ -94,6 +94,7 @@ mod tests {
                 bytes: 1000,
                 read_bytes,
                 appended_bytes: 5000,
+                memory_bytes: 0,
             }));
             assert_eq!(loaded(&progress), read_bytes);
         }

@@ -182,7 +182,7 @@ async fn load_and_commit(replica: &Replica, granted: &Granted) -> EpochEnd {
             return EpochEnd::Halted(halted);
         }
         Err(Halted::Broken(broken)) => return EpochEnd::Broken(broken),
-        Err(halted @ (Halted::Trimmed { .. } | Halted::Newer { .. } | Halted::Sealed)) => {
+        Err(halted @ (Halted::Trimmed { .. } | Halted::Newer { .. } | Halted::Unfit(_) | Halted::Sealed)) => {
             return EpochEnd::Halted(halted);
         }
     }

@@ -271,6 +271,7 @@ impl Replica {
         info!(replica = ?self, "falling asleep");
         self.advance(Event::Unwanted(self.connected()));
         self.used.forget();
+        self.fit.unfit.set(None);
         self.scripts.suspend();
         self.discard_data();
         self.forget_scripts_if_unused();

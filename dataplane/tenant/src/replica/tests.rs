@@ -265,6 +265,20 @@ async fn a_new_owner_does_not_answer_before_the_earlier_lease_has_expired() {
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
+async fn an_owner_lets_its_node_release_the_epoch_only_after_the_wait_out() {
+    let world = World::serving().await.restarted_in_wait_out().await;
+    for has_waited in [false, true] {
+        world.renew().await;
+        let state = world.replica.state.borrow();
+        assert_eq!(
+            state.pipeline.as_ref().unwrap().lease().owned().has_waited(),
+            has_waited
+        );
+        world.clock.advance(LEASE * 2);
+    }
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_released_epoch_needs_no_wait_out() {
     let world = World::serving().await;
     let (_, hold) = world.command("SET k v");

@@ -414,7 +414,7 @@ impl Leases {
         self.renew(&Node::new(Arc::new(move |notice| sender.send(notice).unwrap())), clocks);
         if let Ok(Notice::Renew(renewals)) = notices.try_recv() {
             let sent = clocks.boot();
-            let mut answers = log.renew(renewals.into_iter().map(|(renew, _)| renew).collect());
+            let mut answers = log.renew(renewals.into_iter().map(|renewal| renewal.renew).collect());
             while let Some(answer) = futures::StreamExt::next(&mut answers).await {
                 self.on_answer(sent, answer, clocks);
             }

@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use redis::AsyncCommands;
 use redis::cluster_async::ClusterConnection;
 use tempfile::TempDir;
+use tenure_admin::Event;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::support::control_plane::cluster::Cluster;
 use crate::support::control_plane::{Plane, Shape};
-use crate::support::platform::{children, is_alive};
+use crate::support::platform::{children, is_alive, kill};
 use crate::support::wait::{TIMEOUT, until, until_true};
 
 /// Memory of each cluster, and the allowance.
@@ -41,7 +42,7 @@ struct Given(Vec<(PathBuf, PathBuf)>);
 
 impl Attack {
     async fn begin(name: &'static str, given: Option<&Given>) -> (Self, Hostile) {
-        let shape = Shape::default().with_data_nodes(1).with_long_leases();
+        let shape = (Shape::default().with_data_nodes(1).with_long_leases()).with_snapshots_after(1 << 30);
         let (mut plane, folder) = (Plane::without_data_nodes(name, shape).await, TempDir::new().unwrap());
         let path = folder.path().join("socket");
         let (processes, socket) = (UnixListener::bind(&path).unwrap(), path.to_str().unwrap());
@@ -52,6 +53,8 @@ impl Attack {
                 mischief = { socket = socket, allowance_bytes = allowance_bytes }
             });
         });
+        let snapshotter = plane.snapshot.as_mut().unwrap();
+        snapshotter.launch_all().unwrap();
         given.inspect(|given| given.enter());
         plane.start_data().await;
         given.inspect(|given| given.leave());
@@ -88,6 +91,8 @@ impl Attack {
             !is_alive(hostile.id) && fs::read_to_string(self.node().output()).unwrap().contains(reason)
         })
         .await;
+        let is_told = |event: &Event| event.kind == "tenant-restarted" && event.message.contains(reason);
+        until_true("an event says why", async || self.plane.events().iter().any(is_told)).await;
         let read = async || self.cluster.client().await.get::<_, u64>("k").await.ok();
         assert_eq!(until("the cluster serves", read).await, 7);
         self.neighbour_writes().await;
@@ -194,9 +199,7 @@ async fn without_a_cgroup_the_node_ends_a_tenant_that_takes_memory_or_threads_wi
 
     hostile.begin("allocate").await;
     // On a busy machine the resource limit comes before the watch.
-    let mut hostile = attack
-        .until_replaced(hostile, "the process of a tenant has failed")
-        .await;
+    let mut hostile = attack.until_replaced(hostile, "has failed").await;
     hostile.begin("threads").await;
     attack.until_replaced(hostile, "threads, and needs only a few").await;
 }
@@ -234,4 +237,55 @@ async fn in_a_cgroup_the_kernel_bounds_the_memory_and_the_threads_of_a_tenant() 
     attack.neighbour_writes().await;
     let node = attack.plane.data.nodes()[0];
     attack.plane.data.stop(node).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_shard_whose_data_does_not_fit_says_how_much_it_needs_and_ends_no_process() {
+    let (mut attack, hostile) = Attack::begin("unfit", None).await;
+    let mut clusters = Vec::new();
+    // The first can borrow what it needs. The data of the last is only in the log.
+    for (name, keys) in [("small", 8), ("stored", 40), ("logged", 40)] {
+        let cluster = (attack.plane.shell).create(name, &["--replicas", "0", "--memory", "256MiB"]);
+        let mut client = cluster.client().await;
+        for key in 0..keys {
+            let () = client.setrange(key, 1_000_000, "x").await.unwrap();
+        }
+        if name != "logged" {
+            attack.plane.tenure(&format!("snapshot create {name} --wait"));
+        }
+        if name == "stored" {
+            attack.plane.snapshot.as_ref().unwrap().kill_all().await.unwrap();
+        }
+        clusters.push((name, cluster));
+    }
+    for (name, cluster) in &clusters {
+        let mut client = cluster.client().await;
+        let () = client.flushall().await.unwrap();
+        let () = client.set("k", 7).await.unwrap();
+        let lower = ["cluster", "update", name, "--memory", "1MiB", "--wait"];
+        until_true("the limit is lowered", async || {
+            attack.plane.shell.run(&lower).code == Some(0)
+        })
+        .await;
+    }
+    kill(hostile.id);
+    let next = attack.until_replaced(hostile, "signal: 9").await;
+
+    let serves = async |cluster: &Cluster| {
+        let read = async || cluster.client().await.get::<_, u64>("k").await.ok();
+        assert_eq!(until("the cluster serves", read).await, 7);
+    };
+    serves(&clusters.remove(0).1).await;
+    for (name, cluster) in clusters {
+        let available = async || Some(attack.plane.show(name).cluster.conditions.remove(0));
+        let found = async || available().await.filter(|found| found.reason == "DataTooLarge");
+        let message = until("the condition says it", found).await.message;
+        let needed = message.split("needs at least ").nth(1).unwrap().split(" MiB").next();
+        let needed_mib: u64 = needed.unwrap().parse().unwrap();
+        // The log doesn't say how large the data will get.
+        assert!(needed_mib >= if name == "stored" { 39 } else { 2 }, "{message}");
+        (attack.plane).tenure(&format!("cluster update {name} --memory 64MiB --wait"));
+        serves(&cluster).await;
+    }
+    assert!(is_alive(next.id));
 }

@@ -193,6 +193,10 @@ impl Child for Running {
         Ok(())
     }
 
+    fn can_be_killed(&self) -> bool {
+        true
+    }
+
     fn end(&self) -> io::Result<Option<ExitStatus>> {
         let mut alive = lock(&self.alive);
         let child = &mut alive.as_mut().ok_or(io::ErrorKind::NotFound)?.child;

@@ -65,6 +65,7 @@ fn read_snapshot(
             bytes: manifest.bytes,
             read_bytes,
             appended_bytes: manifest.appended_bytes,
+            memory_bytes: manifest.memory_bytes,
         });
     };
     let loaded = match tenure_snapshots::load_newest(socket, subset, options, &tell) {

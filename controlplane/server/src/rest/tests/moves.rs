@@ -3,8 +3,8 @@
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
-use tenure_control_model::{Expect, Node, Standing, Write};
-use tenure_types::NodeId;
+use tenure_control_model::{Expect, Node, NodeReport, Standing, Write};
+use tenure_types::{Check, NodeId};
 
 use super::fleet::Fleet;
 use super::platform::{CLUSTERS, MIB, PASSWORD, Reply, SHOP};
@@ -239,6 +239,21 @@ async fn a_broken_replica_does_not_hold_up_a_drain() {
     fleet
         .change_report(NodeId::new(2), |report| report.replicas[0].standing = Standing::Broken)
         .await;
+    assert_eq!(plan().await.len(), 1);
+}
+
+#[tokio::test]
+async fn the_last_owner_does_not_hold_up_a_move_if_its_data_does_not_fit() {
+    let mut fleet = Fleet::with_shop(1, 1).await;
+    fleet.slow.insert(3);
+    fleet.detail_after(3, &fleet.drain(1, json!({})).await).await;
+    let plan = async || crate::moves::plan(&fleet.rest.service.view().await.unwrap());
+    assert_eq!(plan().await, []);
+    let is_unfit = |report: &mut NodeReport| {
+        report.replicas[0].standing = Standing::Broken;
+        report.failed_checks = vec![Check::Memory(report.replicas[0].stream).failed("too large".to_owned())].into();
+    };
+    fleet.change_report(NodeId::new(1), is_unfit).await;
     assert_eq!(plan().await.len(), 1);
 }
 

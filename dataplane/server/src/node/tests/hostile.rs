@@ -5,11 +5,12 @@ use std::io;
 use std::pin::pin;
 use std::process::ExitStatus;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tenure_channel::{Sender, Trust};
 use tenure_log::{Append, Create, Draft, Fence, Nomination, Release, Renew};
 use tenure_tenant::messages::{
-    Amounts, LogCall, MeasuredWorker, Notice, Order, PluginId, Protobuf, Reply, Tick, reply,
+    Amounts, LogCall, MeasuredWorker, Notice, Order, PluginId, Protobuf, Renewal, Reply, Tick, reply,
 };
 use tenure_tenant::testing::plugins::FakePlugin;
 use tenure_types::{Incarnation, LeaseLength, Lsn, Owner};
@@ -23,22 +24,29 @@ use crate::{Child, Program};
 const LEASE: LeaseLength = LeaseLength::from_millis(300).unwrap();
 
 /// Launcher that gives the first socket to the test.
-struct Impostor(Mutex<Option<oneshot::Sender<UnixStream>>>, InProcess);
+struct Impostor(Mutex<Option<oneshot::Sender<UnixStream>>>, InProcess, Arc<Nobody>);
 
-struct Nobody;
+/// Process that survives so many attempts to end it.
+#[derive(Default)]
+struct Nobody(AtomicU64);
 
 impl Launcher for Impostor {
     fn launch(&self, program: Program, tenant: TenantId, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
         match self.0.lock().unwrap().take() {
-            Some(test) => Ok(test.send(socket).map(|()| Arc::new(Nobody)).unwrap()),
+            Some(test) => Ok(test.send(socket).map(|()| Arc::clone(&self.2)).unwrap()),
             None => self.1.launch(program, tenant, socket),
         }
     }
 }
 
 impl Child for Nobody {
+    fn can_be_killed(&self) -> bool {
+        true
+    }
+
     fn end(&self) -> io::Result<Option<ExitStatus>> {
-        Ok(Some(ExitStatus::default()))
+        let lives = (self.0).fetch_update(Ordering::SeqCst, Ordering::SeqCst, |lives| lives.checked_sub(1));
+        Ok(lives.is_err().then(ExitStatus::default))
     }
 }
 
@@ -49,8 +57,11 @@ struct Attack {
     node: DataNode,
     red: ClusterLayout,
     blue: ClusterLayout,
+    process: Arc<Nobody>,
     notices: Sender<Notice>,
     calls: Sender<LogCall>,
+    /// Keeps the channel of `calls` open.
+    answers: tokio::task::AbortHandle,
     orders: mpsc::UnboundedReceiver<Order>,
     kept: Vec<Order>,
 }
@@ -59,8 +70,12 @@ impl Attack {
     async fn begin() -> Self {
         let (world, red, mut blue) = (World::new(), of_tenant("red", 1), of_tenant("blue", 2));
         blue.plugins = vec![FakePlugin::new("t", "1.0.0").layout()];
-        let (test, socket) = oneshot::channel();
-        let launcher = Arc::new(Impostor(Mutex::new(Some(test)), world.threads(compiler())));
+        let ((test, socket), process) = (oneshot::channel(), Arc::<Nobody>::default());
+        let launcher = Arc::new(Impostor(
+            Mutex::new(Some(test)),
+            world.threads(compiler()),
+            Arc::clone(&process),
+        ));
         let options = DataNodeOptions {
             lease: LEASE,
             ..DataNodeOptions::new(NODE, 1)
@@ -72,7 +87,7 @@ impl Attack {
             panic!("a process gets its start first");
         };
         let (calls, mut answers) = tenure_channel::open::<_, ()>(start.logs.remove(0).take().unwrap(), Trust::Full);
-        tokio::spawn(async move { answers.next().await });
+        let answers = tokio::spawn(async move { answers.next().await }).abort_handle();
         let (sender, orders) = mpsc::unbounded_channel();
         tokio::spawn(async move { while receiver.next().await.is_ok_and(|order| sender.send(order).is_ok()) {} });
         reported(&node, |all| all.iter().any(|one| one.standing == Standing::Primary)).await;
@@ -83,8 +98,10 @@ impl Attack {
             node,
             red,
             blue,
+            process,
             notices,
             calls,
+            answers,
             orders,
             kept: Vec::new(),
         }
@@ -296,6 +313,64 @@ async fn a_tenant_reports_and_is_billed_only_for_itself() {
 }
 
 #[tokio::test]
+async fn the_node_releases_only_the_own_epochs_of_a_process_only_after_their_wait_out_and_only_when_that_is_gone() {
+    let cases = [
+        (true, true, None),
+        (true, false, None),
+        (false, true, None),
+        // Replicas would take the release for the start of sleep.
+        (true, true, Some(3600)),
+    ];
+    for (is_own, has_waited, sleep_after_seconds) in cases {
+        let mut attack = Attack::begin().await;
+        attack.red.spec.sleep_after_seconds = sleep_after_seconds;
+        let (world, red, blue) = (&attack.world, &attack.red, &attack.blue);
+        if sleep_after_seconds.is_some() {
+            apply(&attack.node, vec![red.clone(), blue.clone()]).await;
+        }
+        attack.create().await;
+        let fence = fence(red.shards[0].stream, Epoch::NONE, NODE, None);
+        (attack.call(|reply| LogCall::Fence(fence, reply)).await.unwrap()).unwrap();
+        let claimed = if is_own { red } else { blue };
+        let Ownership { epoch, owner, .. } = world.ownership(claimed).await;
+        let renew = Renew {
+            stream: claimed.shards[0].stream,
+            epoch,
+            incarnation: owner.incarnation,
+            under_lease: true,
+        };
+        attack.notices.send(Notice::Renew(vec![Renewal {
+            renew,
+            lease_end: None,
+            has_waited,
+        }]));
+        attack.settle().await;
+        let lives = &attack.process.0;
+        lives.store(u64::MAX, Ordering::SeqCst);
+        // The node ends a process that closes a channel.
+        attack.answers.abort();
+        until(async || lives.load(Ordering::SeqCst) < u64::MAX - 5).await;
+        assert!(!world.ownership(claimed).await.released);
+
+        // The clock stands still, so only a release lets the next process serve.
+        lives.store(0, Ordering::SeqCst);
+        let is_released = is_own && has_waited && sleep_after_seconds.is_none();
+        let expected = if is_released {
+            Standing::Primary
+        } else {
+            Standing::Replica
+        };
+        reported(&attack.node, |all| {
+            all.iter()
+                .any(|one| one.stream == red.shards[0].stream && one.standing == expected)
+        })
+        .await;
+        assert_eq!(world.ownership(red).await.epoch, Epoch::new(1 + u64::from(is_released)));
+        assert!(!world.ownership(red).await.released && !world.ownership(blue).await.released);
+    }
+}
+
+#[tokio::test]
 async fn the_node_renews_the_own_leases_of_a_tenant_only_while_it_answers() {
     let mut attack = Attack::begin().await;
     let (own, other) = (attack.red.shards[0].stream, attack.blue.shards[0].stream);
@@ -306,7 +381,11 @@ async fn the_node_renews_the_own_leases_of_a_tenant_only_while_it_answers() {
             incarnation: Incarnation::new(9).unwrap(),
             under_lease: true,
         };
-        Notice::Renew(vec![(renew, None)])
+        Notice::Renew(vec![Renewal {
+            renew,
+            lease_end: None,
+            has_waited: true,
+        }])
     };
     // Dropping the order to host it would end the replica.
     let mut others = Vec::new();

@@ -133,6 +133,7 @@ async fn a_loading_replica_reports_its_progress_through_snapshot_and_log() {
         bytes: 1000,
         read_bytes: 400,
         appended_bytes: held_bytes,
+        memory_bytes: 0,
     });
     store.hang();
     let expected = Loading {
