@@ -51,7 +51,10 @@ pub fn run(socket: UnixStream, parts: Parts) -> Result<(), Closed> {
         let Order::Start(start) = orders.next().await? else {
             return Err(Closed::Invalid);
         };
-        let tenant = Tenant::new(start.tenant, process(*start, parts, &node)?, node);
+        let (id, process) = (start.tenant, process(*start, parts, &node)?);
+        let (watched, clock) = (Arc::clone(&node), Arc::clone(&process.clock));
+        tokio::spawn(async move { watched.users_lease.watch_copy(&clock).await });
+        let tenant = Tenant::new(id, process, node);
         loop {
             tenant.execute(orders.next().await?);
         }

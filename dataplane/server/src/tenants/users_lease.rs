@@ -2,8 +2,8 @@
 //! Guarantees that a lease counts from the time at which it was asked for, on the clock of this node. Leaves to `control` when it is renewed.
 
 use std::convert::Infallible;
-use std::time::Duration;
 
+use tenure_tenant::UsersLease;
 use tenure_tenant::messages::LeaseTerm;
 use tenure_types::BootTime;
 use tenure_wire::USERS_LEASE;
@@ -11,9 +11,6 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::Tenants;
-
-/// Time for which clients wait for a renewal. Enough for an election in the log, and less than libraries wait for a reply by default.
-const PATIENCE: Duration = Duration::from_secs(4);
 
 impl Tenants {
     /// Ends the lease until its first renewal.
@@ -31,7 +28,7 @@ impl Tenants {
         let (lease, clock) = (&self.users_lease, &self.process.clock);
         loop {
             sleep(lease.left(clock.boot())).await;
-            if timeout(PATIENCE, lease.valid(clock)).await.is_err() {
+            if timeout(UsersLease::PATIENCE, lease.valid(clock)).await.is_err() {
                 warn!("closing all clients: neither the control plane nor the log confirms their users");
                 self.change_term(|term| term.is_lost = true);
                 lease.valid(clock).await;

@@ -1,11 +1,14 @@
 //! Lease of a node on its users. The control plane answers a change of users when each node has applied it or has lost this lease.
-//! The node has the original, and each tenant a copy. Leaves its renewal to the node, and to `connection` that no client is served without it.
+//! The node has the original, and each tenant a copy. Guarantees that clients wait for it only briefly, also if the node is frozen.
+//! Leaves its renewal to the node, and to `connection` that no client is served without it.
 
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tenure_types::BootTime;
 use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
 
 use crate::clocks::Clocks;
 use crate::messages::LeaseTerm;
@@ -41,6 +44,9 @@ impl Default for UsersLease {
 }
 
 impl UsersLease {
+    /// Time for which clients wait for a renewal. Enough for an election in the log, and less than libraries wait for a reply by default.
+    pub const PATIENCE: Duration = Duration::from_secs(4);
+
     /// Returns the current term.
     pub fn term(&self) -> LeaseTerm {
         LeaseTerm {
@@ -91,6 +97,19 @@ impl UsersLease {
                 return;
             }
             renewed.await;
+        }
+    }
+
+    /// Gives a copy up when it has lapsed and the node says nothing. The next term takes that back. Never returns.
+    pub(crate) async fn watch_copy(&self, clock: &Clocks) -> Infallible {
+        loop {
+            // Two waits, so that a process that was frozen itself gets the whole time to read the next term.
+            if timeout(self.left(clock.boot()), self.renewed.notified()).await.is_err()
+                && timeout(Self::PATIENCE, self.renewed.notified()).await.is_err()
+                && self.state(clock.boot()) == LeaseState::Lapsed
+            {
+                self.is_lost.send_replace(true);
+            }
         }
     }
 }

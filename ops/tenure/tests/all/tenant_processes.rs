@@ -117,6 +117,13 @@ async fn a_replica_takes_over_from_a_frozen_tenant_and_from_one_whose_node_is_fr
         }
         let read = old.get::<_, Option<u64>>("k").await;
         assert!(read.is_err(), "{read:?} is from a primary without a lease");
+        if is_node_frozen {
+            until_true("its clients are closed, and don't wait for the node", async || {
+                let read = old.get::<_, Option<u64>>("k").await;
+                read.unwrap_err().is_connection_dropped()
+            })
+            .await;
+        }
         kill_process(frozen, Signal::CONT).unwrap();
         assert_eq!(tenants(node), [tenant], "a short freeze ends no process");
     }
