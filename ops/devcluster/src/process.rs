@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{
@@ -24,6 +24,8 @@ const READY_LINE: &str = "ready";
 /// Limits on the part of the output that errors contain.
 const TAIL_LINES: usize = 20;
 const TAIL_BYTES_MAX: u64 = 16 << 10;
+/// Time in which the children of a paused process have to stop.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// State of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,7 +127,7 @@ impl Process {
         self.wait_ended(within).await
     }
 
-    /// Pauses the process with its children (SIGSTOP), as on a frozen machine, and waits until it has stopped running.
+    /// Pauses the process with its children (SIGSTOP), as on a frozen machine, and waits until they have stopped running.
     pub fn pause(&self) -> Result<()> {
         self.signal_with_children(Signal::STOP)?;
         // Also return if the process ends. Don't reap it, which is up to the supervisor thread.
@@ -134,6 +136,14 @@ impl Process {
         let changed = changed.with_context(|| format!("could not wait until {} was paused", self.name))?;
         if !changed.is_some_and(|changed| changed.stopped()) {
             bail!("{} ended before it was paused\n{}", self.name, self.tail());
+        }
+        // Only their parent could wait for the children, and on a busy machine their threads run on for a while.
+        let deadline = Instant::now() + PAUSE_TIMEOUT;
+        while has_running_thread(self.id) {
+            if Instant::now() > deadline {
+                bail!("a child of {} has not paused within {PAUSE_TIMEOUT:?}", self.name);
+            }
+            thread::yield_now();
         }
         Ok(())
     }
@@ -241,6 +251,20 @@ fn supervise(
     }
     let status = child.wait().unwrap_or_else(|_| ExitStatus::from_raw(-1));
     state_sender.send_replace(State::Ended(status));
+}
+
+/// Whether a process of this group has a thread that is neither stopped nor dead. The fields are those of `proc_pid_stat(5)`.
+fn has_running_thread(group: Pid) -> bool {
+    let entries = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let field = |folder: PathBuf, after_name: usize| {
+        let stat = std::fs::read_to_string(folder.join("stat")).ok()?;
+        Some(stat.rsplit_once(") ")?.1.split(' ').nth(after_name)?.to_owned())
+    };
+    let group = Some(group.as_raw_nonzero().to_string());
+    entries("/proc".into())
+        .filter(|process| field(process.path(), 2) == group)
+        .flat_map(|process| entries(process.path().join("task")))
+        .any(|thread| field(thread.path(), 0).is_some_and(|state| !"TtZX".contains(&state)))
 }
 
 /// Reads the end of a file, up to [`TAIL_BYTES_MAX`].
