@@ -20,8 +20,9 @@ use tokio::time::Instant;
 use crate::messages::{Notice, Observed};
 use crate::node::Node;
 
-/// Minimum pause between two queries.
+/// Minimum pause between two queries, and what each of their streams adds. So no tenant can keep the node or the log busy with them.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_PER_STREAM: Duration = Duration::from_micros(20);
 
 /// Maximum interval between two queries, however long leases are.
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -246,7 +247,9 @@ pub async fn observe_all(log: Arc<dyn Log>, watchers: Arc<Watchers>, now: impl F
         (watchers.changed.subscribe(), FuturesUnordered::new(), BTreeSet::new());
     loop {
         changed.mark_unchanged();
-        for (id, group) in watchers.groups().into_iter().filter(|(id, _)| observed.insert(*id)) {
+        let groups = watchers.groups();
+        let pause = pause_after(groups.values().map(|group| group.streams.len()).sum(), every);
+        for (id, group) in groups.into_iter().filter(|(id, _)| observed.insert(*id)) {
             let changes = (changed.clone(), watchers.due_changed.subscribe());
             running.push(observe(&*log, id, group, changes, &now, every.min(INTERVAL_MAX)).map(move |()| id));
         }
@@ -255,11 +258,15 @@ pub async fn observe_all(log: Arc<dyn Log>, watchers: Arc<Watchers>, now: impl F
             _ = changed.changed() => {}
         }
         // More changes may follow soon, and each of them causes a query to all groups.
-        tokio::time::sleep(PAUSE_MIN).await;
+        tokio::time::sleep(pause).await;
         while let Some(Some(id)) = running.next().now_or_never() {
             observed.remove(&id);
         }
     }
+}
+
+fn pause_after(streams: usize, every: Duration) -> Duration {
+    PAUSE_MIN + (PAUSE_PER_STREAM * u32::try_from(streams).unwrap_or(u32::MAX)).min(every / 2)
 }
 
 /// Queries one group again and again. Returns between two queries if the watched streams have changed.
@@ -274,7 +281,7 @@ async fn observe(
     loop {
         let polled_at = Instant::now();
         let lease_left = poll(log, &group, now()).await;
-        let earliest = Instant::now() + PAUSE_MIN;
+        let earliest = Instant::now() + pause_after(group.streams.len(), every);
         loop {
             due_changed.mark_unchanged();
             let due = group.watchers.iter().filter_map(|watcher| watcher.due(id)).min();

@@ -145,3 +145,25 @@ async fn a_status_arrives_although_the_watched_streams_change_faster_than_the_lo
     }
     assert!(watcher.news().now_or_never().is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_that_keeps_asking_cannot_make_the_node_query_many_streams_often() {
+    let (World { log, clock, .. }, watchers) = (World::new(), Arc::<Watchers>::default());
+    let (neighbour, hostile) = (Watcher::new(&watchers), Watcher::new(&watchers));
+    let streams = (1..=5000).map(|number| (StreamId::from_bits(STREAM.to_bits() + number), true));
+    neighbour.watch(streams.collect());
+    let (queries, asked) = tokio::sync::watch::channel(0);
+    let now = move || {
+        queries.send_modify(|queries| *queries += 1);
+        clock.boot()
+    };
+    tokio::spawn(observe_all(Arc::new(log), watchers, now, Duration::from_secs(1)));
+    for round in 0..1000 {
+        if round < 500 {
+            hostile.watch([(STREAM, true)].into());
+        }
+        hostile.poll_within(STREAM, Duration::ZERO);
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert!((5..=12).contains(&*asked.borrow()), "{asked:?}");
+}
