@@ -74,14 +74,16 @@ impl Closer {
 
     /// Returns a socket that is [closed](Closer::close) when it is dropped, whatever has ended its connection.
     pub fn guard(&self, socket: TcpStream) -> Lingering {
-        let closer = self.clone();
+        let (socket, closer) = (Some(socket), self.clone());
         Lingering { socket, closer }
     }
 
     /// Ends the output of a socket that the caller is about to drop. A task of the current runtime drops what the client still sends.
     pub fn close(&self, socket: &TcpStream) {
         // After an error the client is gone, or no file or runtime is left.
-        let _ = self.linger(socket);
+        if may_send(socket) {
+            let _ = (socket.as_fd().try_clone_to_owned()).and_then(|copy| self.linger(copy.into()));
+        }
     }
 
     /// Gives the clients of a server that stops a moment to read their last replies.
@@ -89,14 +91,8 @@ impl Closer {
         let _ = timeout(FINISH_TIMEOUT, self.lingering.closed()).await;
     }
 
-    fn linger(&self, socket: &TcpStream) -> io::Result<()> {
-        match socket.try_read(&mut [0]) {
-            Ok(0) => return Ok(()),
-            Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
-            Ok(_) | Err(_) => {}
-        }
+    fn linger(&self, socket: net::TcpStream) -> io::Result<()> {
         let runtime = Handle::try_current().map_err(io::Error::other)?;
-        let socket = net::TcpStream::from(socket.as_fd().try_clone_to_owned()?);
         socket.shutdown(Shutdown::Write)?;
         let seat = self.limits.seats.enter(socket.peer_addr()?.ip());
         let (limits, counted) = (Arc::clone(&self.limits), self.lingering.subscribe());
@@ -108,6 +104,11 @@ impl Closer {
         });
         Ok(())
     }
+}
+
+/// Whether the client of a socket has not ended its side. Drops a byte of its input.
+fn may_send(socket: &TcpStream) -> bool {
+    (socket.try_read(&mut [0])).map_or_else(|error| error.kind() == ErrorKind::WouldBlock, |bytes| bytes > 0)
 }
 
 impl Limits {
@@ -133,28 +134,37 @@ impl Limits {
     }
 }
 
-/// Socket that lingers when it is dropped.
+/// Socket that lingers when it is dropped. That needs no further file descriptor, which a sandbox would refuse.
 #[derive(Debug)]
 pub struct Lingering {
-    socket: TcpStream,
+    /// `None` only while it is dropped.
+    socket: Option<TcpStream>,
     closer: Closer,
+}
+
+impl Lingering {
+    fn socket(&mut self) -> io::Result<Pin<&mut TcpStream>> {
+        self.socket.as_mut().map(Pin::new).ok_or(ErrorKind::NotConnected.into())
+    }
 }
 
 impl Drop for Lingering {
     fn drop(&mut self) {
-        self.closer.close(&self.socket);
+        if let Some(socket) = self.socket.take().filter(may_send) {
+            let _ = socket.into_std().and_then(|socket| self.closer.linger(socket));
+        }
     }
 }
 
 impl AsyncRead for Lingering {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_read(cx, buffer)
+        self.socket()?.poll_read(cx, buffer)
     }
 }
 
 impl AsyncWrite for Lingering {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write(cx, bytes)
+        self.socket()?.poll_write(cx, bytes)
     }
 
     fn poll_write_vectored(
@@ -162,19 +172,19 @@ impl AsyncWrite for Lingering {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write_vectored(cx, parts)
+        self.socket()?.poll_write_vectored(cx, parts)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.socket.is_write_vectored()
+        true
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_flush(cx)
+        self.socket()?.poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_shutdown(cx)
+        self.socket()?.poll_shutdown(cx)
     }
 }
 

@@ -34,7 +34,7 @@ pub use lease::{CLOCK_RATE_ERROR_PER_MILLE, LeaseLength};
 pub use lsn::Lsn;
 pub use node_name::{NodeName, NodeRole, ParseNodeNameError};
 pub use owner::{Incarnation, Owner};
-pub use process_report::{ProcessReport, Protection, StoreSeen};
+pub use process_report::{ProcessReport, Protection, Sandbox, StoreSeen};
 pub use quota::{Quota, QuotaUse, TenantLoad, fair_share, size};
 pub use stream_id::{ParseStreamIdError, StreamId};
 pub use tenant_spec::{TenantCode, TenantSpec};

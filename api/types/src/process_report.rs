@@ -33,6 +33,17 @@ pub struct ProcessReport {
     pub store: Option<StoreSeen>,
     /// Protection of its tenants from each other. `None` unless it is a data node.
     pub protection: Option<Protection>,
+    /// Sandbox of its children. `None` if it has none that handle the code or data of tenants.
+    pub sandbox: Option<Sandbox>,
+}
+
+/// Parts of the sandbox that the kernel gives to the children of a process.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sandbox {
+    /// Whether their system calls are filtered.
+    pub has_seccomp: bool,
+    /// Whether Landlock denies them files a second time.
+    pub has_landlock: bool,
 }
 
 /// Means by which a data node bounds the processes of its tenants.

@@ -229,6 +229,7 @@ pub(crate) fn installed() -> View {
             disk_bytes: 100 << 30,
             disk_free_bytes: 50 << 30,
             protection: None,
+            sandbox: None,
             store: Some(tenure_types::StoreSeen::Named {
                 name: "one".to_owned(),
                 place: String::new(),

@@ -22,6 +22,9 @@ use crate::reply::{Deliver, Owed, Ticket};
 /// Bytes that wait for the socket, from which on a channel is congested.
 pub(crate) const CONGESTED_BYTES: usize = 8 << 20;
 
+/// Bytes for which a file counts while it waits.
+const FILE_BYTES: usize = 8 << 10;
+
 /// Maximum number of unanswered requests of a peer that isn't trusted. Four times the appends in flight of 1,024 shards.
 const REQUESTS_MAX: usize = 16_384;
 
@@ -84,7 +87,7 @@ impl Outbox {
             reply.ticket.get_or_init(|| Ticket(Arc::downgrade(self), number));
             tickets.push(reply.ticket);
         }
-        state.backlog_bytes += frame.bytes.len();
+        state.backlog_bytes += frame.bytes.len() + frame.attached.files.len() * FILE_BYTES;
         state.backlog.push_back(Unsent {
             bytes: frame.bytes,
             written: 0,
@@ -119,8 +122,8 @@ impl Outbox {
                     rest
                 }
             };
-            (first.written, first.files) = (first.written + written, Vec::new());
-            state.backlog_bytes -= written;
+            first.written += written;
+            state.backlog_bytes -= written + std::mem::take(&mut first.files).len() * FILE_BYTES;
             if written == rest {
                 state.backlog.pop_front();
             }

@@ -17,7 +17,6 @@ mod heartbeat;
 pub(crate) mod hello;
 mod origin;
 mod pipes;
-mod resolver;
 mod rotation;
 mod route;
 #[cfg(test)]

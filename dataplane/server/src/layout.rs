@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_preface::PeerKey;
 pub use tenure_tenant::layout::{
-    ClusterLayout, ClusterName, LayoutError, PluginLayout, ReplicaLayout, Resharding, ServerCertificate, ShardLayout,
-    SlotRange, Users,
+    ClusterLayout, ClusterName, LayoutError, PluginLayout, PrivateKey, ReplicaLayout, Resharding, ServerCertificate,
+    ShardLayout, SlotRange, Users,
 };
 use tenure_types::{NodeId, StreamId, TenantId};
 

@@ -29,6 +29,7 @@ mod plugins;
 mod probe;
 mod process;
 mod reports;
+mod resolver;
 mod room;
 mod task;
 mod tenants;
@@ -36,8 +37,8 @@ mod user_changes;
 
 pub use control::{Control, DesiredFile, DesiredFileError, Introduction, Modules};
 pub use layout::{
-    ClusterLayout, ClusterName, GatewayLayout, Layout, LayoutError, PluginLayout, ReplicaLayout, Resharding,
-    RouteLayout, ServerCertificate, ShardLayout, SlotRange, Users,
+    ClusterLayout, ClusterName, GatewayLayout, Layout, LayoutError, PluginLayout, PrivateKey, ReplicaLayout,
+    Resharding, RouteLayout, ServerCertificate, ShardLayout, SlotRange, Users,
 };
 pub use metrics::Measurer;
 pub use node::{DataNode, DataNodeOptions, LogFactory, LogFactoryError, StartError};

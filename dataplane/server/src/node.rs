@@ -1,5 +1,5 @@
 //! Data node: a process for each tenant, with its replicas, and a few threads for all tenants: one for traffic to the log, one for lease
-//! renewals, one that starts processes and reads snapshots, one that watches them, and some that accept clients and forward them.
+//! renewals, one that starts processes and reads snapshots, one that watches them, some that sign their handshakes, and some that accept clients and forward them.
 //! Guarantees that the node hosts its newest layout as far as possible, and that a change of the layout disturbs nothing else. When the
 //! node stops or a replica is removed, executed writes are acknowledged and the epoch is released, so that the next owner doesn't have to
 //! wait. Leaves to the caller the log, the clock, the programs of its children, and signals.
@@ -148,7 +148,7 @@ pub struct DataNode {
     gateway: Arc<Gateway>,
     probes: Probes,
     /// Dropped after the tenants, which need the log until they have ended.
-    _services: [Service; 5],
+    _services: [Service; 6],
 }
 
 impl fmt::Debug for DataNode {
@@ -172,6 +172,7 @@ impl DataNode {
         let (for_data, for_leases) = (Service::start("log")?, Service::start("leases")?);
         let (for_children, for_watch) = (Service::start("children")?, Service::start("watch")?);
         let for_clients = Service::start_parallel("gateway", gateway_threads())?;
+        let for_signing = Service::start_parallel("signing", gateway_threads())?;
         let (connections_max, clients_memory_bytes_max) = (options.connections_max, options.clients_memory_bytes_max);
         let process = Process {
             settings: Settings {
@@ -193,6 +194,7 @@ impl DataNode {
             for_log: for_data.runtime().clone(),
             for_children: for_children.runtime().clone(),
             for_watch: for_watch.runtime().clone(),
+            for_signing: for_signing.runtime().clone(),
             pools: Pools::new(connections_max, clients_memory_bytes_max),
             lobby: Lobby::new(Pools::seats(connections_max, clients_memory_bytes_max)),
             seeds: Seeds::new(options.seed),
@@ -232,7 +234,7 @@ impl DataNode {
             removal_timeout: REMOVAL_TIMEOUT,
             gateway,
             probes: Probes::default(),
-            _services: [for_data, for_leases, for_clients, for_children, for_watch],
+            _services: [for_data, for_leases, for_clients, for_children, for_watch, for_signing],
         })
     }
 

@@ -139,6 +139,8 @@ pub(crate) struct Process {
     pub(crate) for_children: Handle,
     /// Thread that measures children, and ends them.
     pub(crate) for_watch: Handle,
+    /// Threads that sign handshakes.
+    pub(crate) for_signing: Handle,
     /// Forwarded connections.
     pub(crate) pools: Pools,
     /// Connections that have not logged in, on all ports and in all processes, by source address.

@@ -8,6 +8,7 @@
 //!                  supervise: starts it, ends it, and then ends its replicas
 //! ```
 
+mod access;
 mod compilers;
 mod inbox;
 mod link;

@@ -165,6 +165,8 @@ pub(crate) struct Budget {
     pub(crate) uncommitted_bytes: Share,
     pub(crate) excess_bytes: Share,
     pub(crate) quotas: Arc<TenantQuotas>,
+    /// Permits to answer a ClientHello.
+    pub(crate) handshakes: Arc<Semaphore>,
     /// Permits to load a snapshot.
     pub(crate) loads: Semaphore,
     /// Permit to check a snapshot before sleep. Separate, so that waking shards never wait for these checks.
@@ -178,6 +180,9 @@ const UNCOMMITTED_BYTES_GUARANTEED: usize = 8 << 20;
 
 /// Maximum number of snapshots that one worker loads at the same time. Each load takes a thread, and a twelfth of the node's transfers.
 const LOADS_MAX: usize = 4;
+
+/// Maximum number of handshakes of one worker that wait for the node's signature. Each takes a thread.
+const HANDSHAKES_MAX: usize = 4;
 
 /// Maximum number of changes of users that one worker has in flight. All tenants share the connection to the control plane.
 const USER_CHANGES_MAX: usize = 2;
@@ -230,6 +235,7 @@ impl Budget {
             uncommitted_bytes: share(&pools.uncommitted_bytes),
             excess_bytes: share(&pools.excess_bytes),
             quotas,
+            handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             loads: Semaphore::new(LOADS_MAX),
             reload_checks: Semaphore::new(1),
             user_changes: Semaphore::new(USER_CHANGES_MAX),

@@ -104,7 +104,22 @@ pub struct ServerCertificate {
     /// Certificate with its intermediate certificates.
     pub certificate_pem: String,
     /// Private key.
-    pub key_pem: String,
+    pub key: PrivateKey,
+}
+
+/// Private key of a cluster. It is valid for the addresses of other tenants, too, because all clusters have the same hosts.
+#[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum PrivateKey {
+    /// The key as a tenant has it: the node signs.
+    AtNode {
+        /// Schemes with which it can sign, by their numbers in TLS. The best one is first.
+        schemes: Vec<u16>,
+        /// Secret of the links to the replicas of each stream, which is derived from the key.
+        relay_secrets: std::collections::BTreeMap<StreamId, [u8; 32]>,
+    },
+    /// The key itself. No message can contain it.
+    #[serde(skip)]
+    Pem(String),
 }
 
 impl fmt::Debug for ServerCertificate {
@@ -334,7 +349,8 @@ impl ClusterLayout {
 
     /// Whether another layout has the same certificate, and the same authorities for clients.
     pub fn has_certificates_of(&self, other: &Self) -> bool {
-        self.tls == other.tls && self.users.authorities_pem() == other.users.authorities_pem()
+        let [own, others] = [self, other].map(|layout| layout.tls.as_ref().map(|tls| &tls.certificate_pem));
+        own == others && self.users.authorities_pem() == other.users.authorities_pem()
     }
 
     /// Checks that this layout can replace `before`: no slot may move between two shards that exist in both.

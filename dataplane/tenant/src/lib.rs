@@ -71,7 +71,7 @@ pub use batches::Batches;
 pub use commands::{VOCABULARY, waits};
 pub use node::{LeaseState, UsersLease};
 pub use program::{Parts, run, threads_max};
-pub use tls::{UnusableCertificate, check_certificate};
+pub use tls::{ClusterKey, UnusableCertificate, check_certificate, without_key};
 
 /// Redis version that clients are told: the one whose commands are supported.
 pub const REDIS_VERSION: &str = "7.4.0";

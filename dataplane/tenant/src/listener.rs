@@ -20,14 +20,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ServerConfig;
+use rustls::server::Acceptor;
 use rustls_pki_types::CertificateDer;
 use tenure_lobby::{Closer, Lingering, Replayed, Seat};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::task::{JoinError, JoinSet};
+use tokio::task::{JoinError, JoinSet, spawn_blocking};
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{debug, error};
 
@@ -40,6 +41,7 @@ use crate::entrance::{Entrance, Offered};
 use crate::forwarded::{ForwarderId, Header, Purpose};
 use crate::frontend::Change;
 use crate::messages::{Offer, Reason, Reply};
+use crate::meter::with_processor_time;
 use crate::node::Node;
 use crate::replica::Incumbent;
 use crate::session::Table;
@@ -210,7 +212,7 @@ impl Listener {
             let arriving = async {
                 let (socket, mut arrival) = this.accept(offered, &heartbeats).await?;
                 let seat = arrival.seat.clone();
-                let stream = (seat.unless_evicted(this.handshake(config.into(), socket, &mut arrival))).await??;
+                let stream = (seat.unless_evicted(this.handshake(config, socket, &mut arrival))).await??;
                 Some((stream, arrival))
             };
             this.replica.metered(|| true, arriving).await
@@ -330,19 +332,30 @@ impl Listener {
 
     async fn handshake(
         &self,
-        acceptor: TlsAcceptor,
+        config: Arc<ServerConfig>,
         socket: Socket,
         arrival: &mut Arrival,
     ) -> Option<TlsStream<Socket>> {
         let (address, local_address) = (arrival.address, arrival.local_address);
         let accepting = async {
-            let stream = acceptor.accept(socket).await?;
+            let (hello, used) = (
+                LazyConfigAcceptor::new(Acceptor::default(), socket).await?,
+                Arc::clone(&config),
+            );
+            // The answer waits for the node's signature, and requests must not. Only one after a second ClientHello does so on this thread.
+            let permit = Arc::clone(&self.replica.get().services.budget.handshakes)
+                .acquire_owned()
+                .await;
+            let answer = move || (with_processor_time(|| hello.into_stream(used)), permit);
+            let ((answering, took), _) = spawn_blocking(answer).await?;
+            let nanos = u64::try_from(took.as_nanos()).unwrap_or(0);
+            self.replica.get().services.meter.stranger_nanos.add(nanos);
+            let stream = answering.await?;
             let session = stream.get_ref().1;
             arrival.server_name = session.server_name().map(str::to_owned);
             arrival.certificate = session.peer_certificates().and_then(<[_]>::first).cloned();
             // The authority of the certificate may have been removed meanwhile.
-            if arrival.certificate.is_some() && !self.tls.now().is_some_and(|now| Arc::ptr_eq(&now, acceptor.config()))
-            {
+            if arrival.certificate.is_some() && !self.tls.now().is_some_and(|now| Arc::ptr_eq(&now, &config)) {
                 return Ok(None);
             }
             io::Result::Ok(Some(stream))

@@ -5,13 +5,14 @@
 //! ```text
 //!   node                                              tenant
 //!   Start, Host, Configure, Remove, Stop  ──▶    ◀──  Reports, Dormant, Stuck             replicas
-//!   Offer                                 ──▶    ◀──  LoggedIn                            clients
+//!   Offer                                 ──▶    ◀──  Sign, LoggedIn                      clients
 //!   Tick                                  ──▶    ◀──  Renew                               leases, and the sign of life
 //!   Observed                              ──▶    ◀──  Watch, PollWithin                   owners of streams
 //!   Measure, Loads                        ──▶    ◀──  Load, Usage, Plugin, PluginLog      figures
 //!   Platform                              ──▶    ◀──  TakeRoom, FreeRoom, ChangeUsers
 //!                                                ◀──  ReadModule, Compiled                modules of plugins
 //!                                                ◀──  Tail, ReadSnapshot, StartCompiler   each is answered with a socket
+//!                                                ◀──  Connect                             so is this, to another replica
 //!                                                ◀──  LogCall                             on a channel of each worker
 //! ```
 
@@ -33,7 +34,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 pub use tenure_channel::{Answer, Passed, Reply, reply};
 use tenure_log::{Renew, RenewAnswer, StreamStatus};
-use tenure_types::{BootTime, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime};
+use tenure_types::{Address, BootTime, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime};
 use tenure_wire::control_v1::{UserChange, UserChanged};
 
 pub use self::durations::Durations;
@@ -93,6 +94,10 @@ pub enum Notice {
     Dormant(ReplicaReport),
     /// Streams of all replicas whose workers don't answer.
     Stuck(BTreeSet<StreamId>),
+    /// Requests the signature of a handshake. Each [`Order::Offer`] allows one.
+    Sign(Handshake, Reply<Vec<u8>>),
+    /// Requests a connection to the replica of one of its streams at this address. The error is a reason.
+    Connect(StreamId, Address, Reply<Result<Linked, String>>),
     /// First login of a client or of another replica.
     LoggedIn,
     /// Replaces the epochs that the node renews at its next ticks. Answers each [`Order::Tick`].
@@ -150,6 +155,26 @@ pub struct Start {
     pub excess_bytes_max: u64,
     /// Channel for the [`LogCall`]s of each worker.
     pub logs: Vec<Passed<UnixStream>>,
+}
+
+/// Connection to another replica.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Linked {
+    /// Its socket.
+    pub socket: Passed<TcpStream>,
+    /// Dropping this lets the node end the connection. Until then it counts for the tenant.
+    pub is_open: Reply<()>,
+}
+
+/// Part of a TLS handshake that a server signs.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Handshake {
+    /// Key, by [`ClusterKey::id_of`](crate::ClusterKey::id_of).
+    pub key: [u8; 32],
+    /// Number of the scheme in TLS.
+    pub scheme: u16,
+    /// Bytes to sign.
+    pub message: Vec<u8>,
 }
 
 /// Epoch that a tenant owns.

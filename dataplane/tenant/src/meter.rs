@@ -144,6 +144,13 @@ fn processor_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 
+/// Returns the result of some work, and the processor time that this thread has spent on it.
+pub(crate) fn with_processor_time<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+    let began = now();
+    (work(), now().saturating_sub(began))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

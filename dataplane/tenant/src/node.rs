@@ -3,14 +3,16 @@
 
 mod users_lease;
 
+use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tenure_types::StreamId;
+use tenure_types::{Address, StreamId};
 use tenure_wire::control_v1::{UserChange, UserChanged};
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -51,6 +53,18 @@ impl Node {
         let (reply, socket) = reply();
         self.tell(request(reply));
         Box::pin(async { socket.await?.take() })
+    }
+
+    /// Requests a connection to the replica of a stream at this address. It lasts as long as the reply. The caller sets the timeout.
+    pub(crate) async fn connect(&self, stream: StreamId, address: Address) -> io::Result<(TcpStream, Reply<()>)> {
+        let (reply, socket) = reply();
+        self.tell(Notice::Connect(stream, address, reply));
+        let linked = (socket.await.ok_or(io::ErrorKind::PermissionDenied)?).map_err(io::Error::other)?;
+        let socket = linked
+            .socket
+            .take()
+            .ok_or_else(|| io::Error::other("too many open files"))?;
+        Ok((TcpStream::from_std(socket)?, linked.is_open))
     }
 
     /// Tells the node of the first login.

@@ -9,9 +9,9 @@ pub use crate::budget::{Account, Pool, Pools, Share};
 use crate::client::ClientIds;
 pub use crate::clocks::Clocks;
 use crate::messages::Settings;
-use crate::remote::LogLink;
 use crate::snapshots::Snapshots;
 pub use crate::snapshots::{ReadSnapshot, Reading, Snapshot, SnapshotsError, TooLarge};
+use crate::worker::Prepared;
 
 /// Starts the runtime of one tenant's plugins, or returns the reason why it can't. Not called before the tenant has a plugin, nor after a
 /// success.
@@ -22,8 +22,7 @@ pub(crate) struct Process {
     pub(crate) settings: Settings,
     /// Clocks, which notice a jump for all threads.
     pub(crate) clock: Arc<Clocks>,
-    /// Way to the log of each worker.
-    pub(crate) logs: Vec<Arc<LogLink>>,
+    pub(crate) workers: Vec<Arc<Prepared>>,
     /// Snapshot store. `None`: all data is read from the log.
     pub(crate) snapshots: Option<Arc<dyn Snapshots>>,
     pub(crate) compiler: Arc<dyn Compiler>,

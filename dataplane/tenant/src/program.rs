@@ -15,13 +15,13 @@ use tokio::runtime::Builder;
 use crate::budget::Pools;
 use crate::client::ClientIds;
 use crate::clocks::Clocks;
-use crate::messages::{Order, Start};
+use crate::messages::{Order, Passed, Start};
 use crate::node::Node;
 use crate::process::{PluginHostFactory, Process, Seeds};
 use crate::remote::{LogLink, RemoteSnapshots};
 use crate::snapshots::ReadSnapshot;
 use crate::tenant::Tenant;
-use crate::worker::HELPERS_MAX;
+use crate::worker::{HELPERS_MAX, Prepared};
 
 /// Parts of a tenant's process that don't come from its node.
 #[derive(Clone)]
@@ -34,6 +34,8 @@ pub struct Parts {
     pub compiler: Option<Arc<dyn Compiler>>,
     /// Source of the compiler of plugins.
     pub plugin_host: PluginHostFactory,
+    /// Enters the sandbox. Called before anything of the tenant has arrived. After it, the process only gets file descriptors from its node.
+    pub confine: Option<Arc<dyn Fn() -> io::Result<()> + Send + Sync>>,
 }
 
 /// Returns a number of threads that a tenant and its compilers never reach: besides helpers, those of the allocator, the plugins and the
@@ -66,17 +68,19 @@ pub fn run(socket: UnixStream, parts: Parts) -> Result<(), Closed> {
 }
 
 fn process(start: Start, parts: Parts, node: &Arc<Node>) -> io::Result<Process> {
-    let logs = start
-        .logs
-        .into_iter()
-        .map(|socket| Some(LogLink::new(socket.take()?, node)));
+    let prepare = |socket: Passed<_>| {
+        let socket = socket.take().ok_or_else(|| io::Error::other("too many open files"))?;
+        Prepared::new(LogLink::new(socket, node))
+    };
+    let workers = start.logs.into_iter().map(prepare).collect::<io::Result<_>>()?;
+    parts.confine.map_or(Ok(()), |confine| confine())?;
     let snapshots = |read| {
         let node = Arc::clone(node);
         Arc::new(RemoteSnapshots { node, read }) as _
     };
     Ok(Process {
         clock: Clocks::after(start.jumps, parts.clock),
-        logs: (logs.collect::<Option<_>>()).ok_or_else(|| io::Error::other("too many open files"))?,
+        workers,
         snapshots: parts.read_snapshot.map(snapshots),
         compiler: (parts.compiler).unwrap_or_else(|| Arc::new(CompilerPool::new(Arc::clone(node) as _))),
         plugin_host: parts.plugin_host,

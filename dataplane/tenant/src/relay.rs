@@ -29,12 +29,10 @@ use futures::future::{AbortHandle, abortable};
 use futures::stream::{FuturesUnordered, StreamExt};
 use rustls_pki_types::ServerName;
 use sha2::{Digest, Sha256};
-use socket2::{SockRef, TcpKeepalive};
 use tenure_engine::{Message, MessageKind};
 use tenure_resp::{DecodeError, ReplyDecoder, ReplyLimits, Value, Version, encode_request};
 use tenure_types::{Address, ClusterSpec, NodeId, StreamId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -44,8 +42,8 @@ use tracing::warn;
 pub(crate) use self::acks::{ACK_INTERVAL, APPLIED, collect_acks, has_follower};
 use crate::budget::{Budget, Connected, Share};
 use crate::error_chain;
-use crate::forwarded::Header;
-use crate::layout::{ClusterLayout, ReplicaLayout, ShardLayout, limit};
+use crate::layout::{ClusterLayout, PrivateKey, ReplicaLayout, ShardLayout, limit};
+use crate::messages::Reply;
 use crate::pubsub::{Distance, Links, Origin, kind_name};
 use crate::replica::{Incumbent, Replica};
 use crate::tls::{self, TlsError};
@@ -82,12 +80,6 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between checks for subscribers. Without any the links are closed. Many programs subscribe anew for each job.
 const LINGER: Duration = Duration::from_secs(60);
 
-/// Probes of a silent link. A link sends nothing itself, so only these reveal that the other machine has lost power.
-const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
-    .with_time(Duration::from_secs(3))
-    .with_interval(Duration::from_secs(1))
-    .with_retries(5);
-
 /// Maximum number of bytes that a link reads before other connections are served.
 const READ_BYTES: usize = 64 << 10;
 
@@ -95,19 +87,20 @@ const READ_BYTES: usize = 64 << 10;
 const HEAD_BYTES_MAX: usize = 1 << 10;
 
 /// Returns the secret that opens a link to a replica of this stream. Only the nodes of the cluster know all of its parts.
-pub(crate) fn secret(cluster: &ClusterLayout, stream: StreamId) -> [u8; 32] {
+pub(crate) fn secret(cluster: &ClusterLayout, stream: StreamId) -> Option<[u8; 32]> {
     let mut hash = Sha256::new_with_prefix("tenure relay");
     hash.update(stream.to_bits().to_le_bytes());
     hash.update(cluster.seed.to_le_bytes());
     // The order of SCAN depends on the seed, so a client could compute the seed.
-    match &cluster.tls {
-        Some(tls) => hash.update(&tls.key_pem),
+    match cluster.tls.as_ref().map(|tls| &tls.key) {
+        Some(PrivateKey::AtNode { relay_secrets, .. }) => return relay_secrets.get(&stream).copied(),
+        Some(PrivateKey::Pem(pem)) => hash.update(pem),
         None => {
             let passwords = cluster.users.iter().flat_map(|user| user.passwords.items());
             passwords.for_each(|password| hash.update(password));
         }
     }
-    hash.finalize().into()
+    Some(hash.finalize().into())
 }
 
 /// Keeps links to the other addresses while this one has subscribers. They outlast a succession at either end. Never returns.
@@ -233,7 +226,6 @@ fn peers_in<'s>(replica: &Replica, shards: impl Iterator<Item = &'s ShardLayout>
 struct Peer {
     address: Address,
     node: NodeId,
-    shares_port: bool,
 }
 
 /// Reason why a link could not be opened, or has ended.
@@ -264,7 +256,6 @@ impl Peer {
         Self {
             address: replica.address.clone(),
             node: replica.node,
-            shares_port: replica.shares_port,
         }
     }
 
@@ -348,13 +339,8 @@ impl Peer {
         let (cluster, budget) = (replica.cluster(), &replica.services.budget);
         let connected = budget.connect().ok_or(LinkError::NoConnections)?;
         let began = Instant::now();
-        let mut socket = TcpStream::connect(self.address.to_string()).await?;
+        let (socket, is_open) = replica.services.node.connect(stream, self.address.clone()).await?;
         replica.frontend.links.distance.note(began.elapsed());
-        socket.set_nodelay(true)?;
-        SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
-        if self.shares_port {
-            socket.write_all(&Header::naming(stream).encode()).await?;
-        }
         let socket: Box<dyn Socket> = match &cluster.tls {
             Some(shown) => {
                 let connector = TlsConnector::from(tls::peer_config(shown)?);
@@ -375,11 +361,11 @@ impl Peer {
         };
         Ok(Link {
             socket,
-            secret: secret(&cluster, stream),
+            secret: secret(&cluster, stream).ok_or(LinkError::Closed)?,
             decoder: ReplyDecoder::new(Version::Resp2, limits),
             budget: Rc::clone(budget),
             large: None,
-            _connected: connected,
+            _connected: (connected, is_open),
         })
     }
 }
@@ -419,7 +405,7 @@ struct Link {
     budget: Rc<Budget>,
     /// Memory for the large message that is being read.
     large: Option<Share>,
-    _connected: Connected,
+    _connected: (Connected, Reply<()>),
 }
 
 impl Link {

@@ -167,7 +167,7 @@ impl Snapshots for RemoteSnapshots {
         reading: watch::Sender<Option<Reading>>,
     ) -> BoxFuture<'static, Result<Option<Snapshot>, SnapshotsError>> {
         /// Stops the thread that reads, if nobody waits for it any more.
-        struct Cancel(UnixStream);
+        struct Cancel(Arc<UnixStream>);
         impl Drop for Cancel {
             fn drop(&mut self) {
                 let _ = self.0.shutdown(Shutdown::Both);
@@ -181,8 +181,10 @@ impl Snapshots for RemoteSnapshots {
             let socket = opened
                 .await
                 .ok_or("the node could not open a socket for the snapshot")?;
-            let _cancel = Cancel(socket.try_clone()?);
-            spawn_blocking(move || read(socket, &subset, options, &|read| _ = reading.send_replace(Some(read)))).await?
+            let socket = Arc::new(socket);
+            let _cancel = Cancel(Arc::clone(&socket));
+            spawn_blocking(move || read(&socket, &subset, options, &|read| _ = reading.send_replace(Some(read))))
+                .await?
         })
     }
 }

@@ -28,7 +28,7 @@ pub(crate) trait Snapshots: Send + Sync {
 
 /// Function that reads the newest snapshot from a socket of the node, keeps this subset of its keys, and reports its progress. Blocks.
 pub type ReadSnapshot = Arc<
-    dyn Fn(UnixStream, &Subset, ImageOptions, &dyn Fn(Reading)) -> Result<Option<Snapshot>, SnapshotsError>
+    dyn Fn(&UnixStream, &Subset, ImageOptions, &dyn Fn(Reading)) -> Result<Option<Snapshot>, SnapshotsError>
         + Send
         + Sync,
 >;

@@ -1,6 +1,6 @@
 //! Tenant on a node: executes the orders of the node, and gives its replicas to its workers.
-//! Guarantees that no order waits for a worker, which may be busy for long. A worker runs as long as it has a replica, including one that is
-//! being removed. Leaves to the node what becomes of a tenant whose worker is stuck.
+//! Guarantees that no order waits for a worker, which may be busy for long. A worker starts with its first replica, and runs as long as the
+//! tenant. Leaves to the node what becomes of a tenant whose worker is stuck.
 
 #[cfg(test)]
 mod tests;
@@ -36,11 +36,11 @@ pub(crate) struct Tenant {
     inventory: Mutex<Inventory>,
 }
 
-/// Parts of a tenant. Its workers keep them alive, so each entry may be dead.
+/// Parts of a tenant. Its workers keep replicas and clusters alive, so each of those may be dead.
 #[derive(Default)]
 struct Inventory {
     /// Workers by their numbers.
-    workers: BTreeMap<usize, Weak<Worker>>,
+    workers: BTreeMap<usize, Arc<Worker>>,
     replicas: BTreeMap<StreamId, Placed>,
     /// Newest configuration of each cluster.
     clusters: BTreeMap<ClusterName, Weak<ClusterConfig>>,
@@ -150,7 +150,7 @@ impl Tenant {
                 (!worker.orders.is_closed()).then_some(MeasuredWorker { replicas, is_stuck })
             }
         };
-        let measured = join_all(self.lock().workers.values().filter_map(Weak::upgrade).map(measure));
+        let measured = join_all(self.lock().workers.values().cloned().map(measure));
         async { measured.await.into_iter().flatten().collect() }
     }
 
@@ -165,10 +165,11 @@ impl Tenant {
             .partner_of(stream, settings.node)
             .and_then(|partner| inventory.worker_of(partner));
         let number = partner.unwrap_or_else(|| inventory.least_loaded(settings.workers.get()));
-        let worker = match inventory.workers.get(&number).and_then(Weak::upgrade) {
-            Some(worker) => worker,
+        let worker = match inventory.workers.get(&number) {
+            Some(worker) => Arc::clone(worker),
             None => worker::start(&self.shared, number, self.stop.subscribe()).map_err(Failed::Thread)?,
         };
+        inventory.workers.insert(number, Arc::clone(&worker));
         let (name, config) = self.config_of(&inventory, new.cluster)?;
         let (hosted, newest) = (Hosted::new(Arc::clone(&worker), new.ended), Arc::downgrade(&config));
         let placed = Placed {
@@ -184,7 +185,6 @@ impl Tenant {
             hosted,
         };
         worker.order(WorkerOrder::Host(Box::new(replica)));
-        inventory.workers.insert(number, Arc::downgrade(&worker));
         inventory.replicas.insert(stream, placed);
         inventory.clusters.insert(name, newest);
         Ok(())
@@ -199,10 +199,7 @@ impl Tenant {
             .chain([&config])
             .flat_map(|config| config.layout.all_shards());
         let numbers = BTreeSet::from_iter(shards.filter_map(|shard| inventory.worker_of(shard.stream)));
-        for worker in numbers
-            .iter()
-            .filter_map(|number| inventory.workers.get(number)?.upgrade())
-        {
+        for worker in numbers.iter().filter_map(|number| inventory.workers.get(number)) {
             worker.order(WorkerOrder::Configure(Arc::clone(&config)));
             // The worker takes its orders with the sign of life, and so before it runs another request, even if it is stuck now.
             worker.pulse.request(self.shared.process.clock.boot());
@@ -217,7 +214,7 @@ impl Tenant {
     fn remove(&self, stream: StreamId) {
         let Inventory { workers, replicas, .. } = &mut *self.lock();
         if let Some(placed) = replicas.get_mut(&stream).filter(|one| one.hosted.strong_count() > 0)
-            && let Some(worker) = workers.get(&placed.worker).and_then(Weak::upgrade)
+            && let Some(worker) = workers.get(&placed.worker)
         {
             worker.order(WorkerOrder::Remove(stream));
             placed.is_removed = true;
@@ -238,7 +235,7 @@ impl Tenant {
         self.modules.add(&plugins, known.unwrap_or_default());
         let tls = match &before {
             Some(before) if before.layout.has_certificates_of(&layout) => before.tls.clone(),
-            Some(_) | None => tls::config_of(&layout)?,
+            Some(_) | None => tls::config_of(&layout, &self.shared.node)?,
         };
         let config = ClusterConfig { layout, tls, plugins };
         let same = before.filter(|before| before.is_same(&config));
@@ -251,9 +248,8 @@ impl Tenant {
         inventory.replicas.retain(|_, placed| placed.hosted.strong_count() > 0);
         inventory.clusters.retain(|_, config| config.strong_count() > 0);
         let now = self.shared.process.clock.boot();
-        let is_stuck = |worker: Arc<Worker>| worker.pulse.is_stuck(now);
         let workers = inventory.workers.iter();
-        let numbers = Vec::from_iter(workers.filter_map(|(number, one)| is_stuck(one.upgrade()?).then_some(*number)));
+        let numbers = Vec::from_iter(workers.filter_map(|(number, one)| one.pulse.is_stuck(now).then_some(*number)));
         let replicas = inventory.replicas.iter();
         let stuck = replicas.filter_map(|(stream, one)| numbers.contains(&one.worker).then_some(*stream));
         let stuck = BTreeSet::from_iter(stuck);
@@ -288,7 +284,7 @@ impl Inventory {
     /// Returns the number of the worker with the fewest replicas. It may not have been started yet.
     fn least_loaded(&self, workers_max: usize) -> usize {
         // Each replica holds its worker.
-        let load = |number: &usize| self.workers.get(number).map_or(0, Weak::strong_count);
+        let load = |number: &usize| self.workers.get(number).map_or(1, Arc::strong_count);
         (0..workers_max).min_by_key(load).unwrap_or(0)
     }
 }

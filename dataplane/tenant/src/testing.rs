@@ -94,7 +94,7 @@ pub async fn until(what: impl Fn() -> bool) {
 }
 
 /// Fails instead of hanging.
-async fn in_time<T>(wait: impl Future<Output = T>) -> T {
+pub(crate) async fn in_time<T>(wait: impl Future<Output = T>) -> T {
     tokio::time::timeout(DEADLINE, wait)
         .await
         .expect("the test continues in time")
@@ -207,10 +207,10 @@ pub fn header(stream: StreamId, forwarded: Option<Forwarded>) -> Vec<u8> {
 
 /// Returns the secret that opens a link to a replica of this stream.
 pub fn relay_secret(cluster: &ClusterLayout, stream: StreamId) -> [u8; 32] {
-    crate::relay::secret(cluster, stream)
+    crate::relay::secret(cluster, stream).unwrap()
 }
 
 /// Returns the TLS configuration of a port with this certificate.
 pub fn server_config(certificate: &ServerCertificate) -> Arc<ServerConfig> {
-    crate::tls::server_config(certificate, None).unwrap()
+    crate::tls::server_config(certificate, None, &crate::node::Node::new(Arc::new(drop))).unwrap()
 }

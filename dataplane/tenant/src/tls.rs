@@ -1,19 +1,25 @@
 //! TLS configuration of a cluster's ports, and of connections between its replicas.
 //!
-//! Supports TLS 1.2 and 1.3 with resumption of sessions. Leaves to the listener: handshakes. Leaves to the code that
+//! Supports TLS 1.2 and 1.3 with resumption of sessions. Guarantees that a tenant needs no private key: its node signs. Leaves to the listener: handshakes. Leaves to the code that
 //! read the certificate from a file: naming the file in errors.
+
+mod signing;
 
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::server::WebPkiClientVerifier;
+use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, DigitallySignedStruct, NamedGroup, RootCertStore, ServerConfig, SignatureScheme};
 use rustls_pki_types::pem::{self, PemObject};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 
-use crate::layout::{ClusterLayout, ServerCertificate};
+use self::signing::NodeKey;
+pub use self::signing::{ClusterKey, without_key};
+use crate::layout::{ClusterLayout, PrivateKey, ServerCertificate};
+use crate::node::Node;
 
 /// Error: the certificate of a cluster can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -25,12 +31,15 @@ pub struct UnusableCertificate {
 
 /// Checks that the ports of a cluster can use its certificate, if it has one.
 pub fn check_certificate(cluster: &ClusterLayout) -> Result<(), UnusableCertificate> {
-    config_of(cluster).map(drop)
+    config_of(cluster, &Node::new(Arc::new(drop))).map(drop)
 }
 
 /// Creates the TLS configuration of a cluster's ports. `None`: without TLS.
-pub(crate) fn config_of(cluster: &ClusterLayout) -> Result<Option<Arc<ServerConfig>>, UnusableCertificate> {
-    let create = |shown| server_config(shown, cluster.users.authorities_pem());
+pub(crate) fn config_of(
+    cluster: &ClusterLayout,
+    node: &Arc<Node>,
+) -> Result<Option<Arc<ServerConfig>>, UnusableCertificate> {
+    let create = |shown| server_config(shown, cluster.users.authorities_pem(), node);
     let unusable = |source| UnusableCertificate {
         cluster: cluster.name.clone(),
         source,
@@ -71,13 +80,17 @@ pub(crate) enum TlsError {
 pub(crate) fn server_config(
     shown: &ServerCertificate,
     authorities_pem: Option<&str>,
+    node: &Arc<Node>,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let chain = certificates(&shown.certificate_pem)?;
-    let key = PrivateKeyDer::from_pem_slice(shown.key_pem.as_bytes());
-    let key = key.map_err(|source| not_pem("private key", source))?;
-    let unusable = |source: rustls::Error| TlsError::Unusable {
-        source: Box::new(source),
+    let key = match &shown.key {
+        PrivateKey::Pem(pem) => signing_key(pem)?,
+        PrivateKey::AtNode { schemes, .. } => Arc::new(NodeKey::new(node, shown, schemes)),
     };
+    let certified = CertifiedKey::new(chain, key);
+    if let PrivateKey::Pem(_) = shown.key {
+        certified.keys_match().map_err(unusable)?;
+    }
     let mut provider = ring::default_provider();
     // Every client supports one of the others, and a handshake with this group takes twenty times as long.
     provider.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
@@ -93,8 +106,7 @@ pub(crate) fn server_config(
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(unusable)?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(chain, key)
-        .map_err(unusable)?;
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
     config.ticketer = ring::Ticketer::new().map_err(|source| TlsError::NoTickets { source })?;
     Ok(Arc::new(config))
 }
@@ -107,10 +119,10 @@ pub(crate) fn peer_config(shown: &ServerCertificate) -> Result<Arc<ClientConfig>
         algorithms: provider.signature_verification_algorithms,
     };
     let builder = ClientConfig::builder_with_provider(Arc::new(provider)).with_protocol_versions(&[&TLS13]);
-    let builder = builder.map_err(|source| TlsError::Unusable {
-        source: Box::new(source),
-    })?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(pinned));
+    let builder = builder
+        .map_err(unusable)?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(pinned));
     Ok(Arc::new(builder.with_no_client_auth()))
 }
 
@@ -172,6 +184,16 @@ fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     Ok(certificates)
 }
 
+fn signing_key(pem: &str) -> Result<Arc<dyn SigningKey>, TlsError> {
+    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|source| not_pem("private key", source))?;
+    ring::sign::any_supported_type(&key).map_err(unusable)
+}
+
+fn unusable(source: rustls::Error) -> TlsError {
+    let source = Box::new(source);
+    TlsError::Unusable { source }
+}
+
 fn not_pem(expected: &'static str, source: pem::Error) -> TlsError {
     TlsError::NotPem { expected, source }
 }
@@ -180,24 +202,35 @@ fn not_pem(expected: &'static str, source: pem::Error) -> TlsError {
 mod tests {
     use super::*;
 
+    fn server_config(shown: &ServerCertificate) -> Result<Arc<ServerConfig>, TlsError> {
+        super::server_config(shown, None, &Node::new(Arc::new(drop)))
+    }
+
+    fn pem(shown: &ServerCertificate) -> &str {
+        let PrivateKey::Pem(pem) = &shown.key else {
+            panic!("no key")
+        };
+        pem
+    }
+
     fn generated() -> ServerCertificate {
         let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
         ServerCertificate {
             certificate_pem: made.cert.pem(),
-            key_pem: made.signing_key.serialize_pem(),
+            key: PrivateKey::Pem(made.signing_key.serialize_pem()),
         }
     }
 
     #[test]
     fn a_certificate_can_be_used_with_its_key() {
-        let config = server_config(&generated(), None).unwrap();
+        let config = server_config(&generated()).unwrap();
         // Sessions are resumed by tickets. A list of sessions would be too short for many clients.
         assert!(config.ticketer.enabled());
     }
 
     #[test]
     fn the_slow_key_exchange_is_disabled() {
-        let config = server_config(&generated(), None).unwrap();
+        let config = server_config(&generated()).unwrap();
         let groups = config.crypto_provider().kx_groups.iter().map(|group| group.name());
         let groups: Vec<_> = groups.collect();
         assert_eq!(groups, [NamedGroup::X25519, NamedGroup::secp256r1]);
@@ -206,23 +239,19 @@ mod tests {
     #[test]
     fn errors_say_what_is_wrong_without_showing_the_key() {
         let (good, other) = (generated(), generated());
-        let (certificate, key) = (good.certificate_pem.as_str(), good.key_pem.as_str());
+        let (certificate, key) = (good.certificate_pem.as_str(), pem(&good));
         let cases = [
             ("", key, "there is no certificate in PEM form"),
             (key, key, "there is no certificate in PEM form"),
             (certificate, "garbage", "there is no private key in PEM form"),
-            (
-                certificate,
-                &other.key_pem,
-                "the certificate cannot be used with the key",
-            ),
+            (certificate, pem(&other), "the certificate cannot be used with the key"),
         ];
         for (certificate, key, expected) in cases {
             let shown = ServerCertificate {
                 certificate_pem: certificate.to_owned(),
-                key_pem: key.to_owned(),
+                key: PrivateKey::Pem(key.to_owned()),
             };
-            assert_eq!(server_config(&shown, None).unwrap_err().to_string(), expected);
+            assert_eq!(server_config(&shown).unwrap_err().to_string(), expected);
             assert_eq!(format!("{shown:?}"), "ServerCertificate { .. }");
         }
     }

@@ -1,6 +1,6 @@
 //! Worker: a thread of a tenant, which runs its replicas with all their connections.
-//! Guarantees that a replica uses no other thread. Replicas can be added and removed without disturbing the others. When the node stops or
-//! the last replica was removed, the worker releases its epochs and ends within a limited time. Leaves to the node a worker that doesn't
+//! Guarantees that a replica uses no other thread. Replicas can be added and removed without disturbing the others. When the node stops,
+//! the worker releases its epochs and ends within a limited time. Leaves to the node a worker that doesn't
 //! answer, or holds too much memory.
 
 mod hosting;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Stack size of a worker. A guest may use 512 KiB of it, in addition to its callers.
 const STACK_BYTES: usize = 4 << 20;
 
-/// Maximum number of threads on which a worker loads snapshots, moves keys between shards, and looks names up.
+/// Maximum number of threads on which a worker loads snapshots, moves keys between shards, and begins handshakes.
 pub(crate) const HELPERS_MAX: usize = 32;
 
 /// State that the workers of a tenant share.
@@ -100,7 +100,8 @@ pub(crate) struct ToHost {
 
 /// Stay of a replica on its worker, over all of its restarts. Tells the node when it ends.
 pub(crate) struct Hosted {
-    worker: Option<Arc<Worker>>,
+    /// Counts as its load.
+    _worker: Arc<Worker>,
     ended: Option<Reply<Unused>>,
     /// Entrance of a replica that was unused. Stays open until the replica has ended, so that its offers are repeated and not refused.
     unused: OnceLock<Entrance>,
@@ -147,7 +148,7 @@ impl ClusterConfig {
 impl Hosted {
     pub(crate) fn new(worker: Arc<Worker>, ended: Reply<Unused>) -> Arc<Self> {
         Arc::new(Self {
-            worker: Some(worker),
+            _worker: worker,
             ended: Some(ended),
             unused: OnceLock::new(),
         })
@@ -156,8 +157,6 @@ impl Hosted {
 
 impl Drop for Hosted {
     fn drop(&mut self) {
-        // First, so that a node that hears of the end finds no worker without a replica.
-        drop(self.worker.take());
         if let Some(ended) = self.ended.take().filter(|_| self.unused.get().is_some()) {
             ended.send(Unused);
         }
@@ -175,23 +174,48 @@ struct WorkerParts {
     orders: mpsc::UnboundedReceiver<WorkerOrder>,
 }
 
-/// Starts the worker with this number, without replicas. It stops when `stop` is set or closed.
+/// Runtime of a worker that has not started. Made ahead, because a process in its sandbox can't make file descriptors.
+pub(crate) struct Prepared {
+    runtime: Mutex<Option<Runtime>>,
+    pulse: Arc<Pulse>,
+    pub(crate) log: Arc<LogLink>,
+}
+
+impl Prepared {
+    pub(crate) fn new(log: Arc<LogLink>) -> io::Result<Arc<Self>> {
+        let pulse = Arc::<Pulse>::default();
+        let runtime = Mutex::new(Some(runtime(&pulse)?));
+        Ok(Arc::new(Self { runtime, pulse, log }))
+    }
+
+    fn take_runtime(&self) -> Option<Runtime> {
+        self.runtime.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+impl Drop for Prepared {
+    fn drop(&mut self) {
+        // An ordinary drop would panic within another runtime.
+        if let Some(runtime) = self.take_runtime() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// Starts the worker with this number, without replicas. It can run only once, and stops when `stop` is set or closed.
 pub(crate) fn start(shared: &Arc<Shared>, number: usize, stop: watch::Receiver<bool>) -> io::Result<Arc<Worker>> {
-    let (pulse, (sender, orders)) = (Arc::<Pulse>::default(), mpsc::unbounded_channel());
+    let prepared = Arc::clone(shared.process.workers.get(number).ok_or(io::ErrorKind::NotFound)?);
+    let (pulse, (sender, orders)) = (Arc::clone(&prepared.pulse), mpsc::unbounded_channel());
     let parts = WorkerParts {
         shared: Arc::clone(shared),
         pulse: Arc::clone(&pulse),
-        log: Arc::clone(shared.process.logs.get(number).ok_or(io::ErrorKind::NotFound)?),
+        log: Arc::clone(&prepared.log),
         watcher: Watcher::new(&shared.watchers),
         stop,
         orders,
     };
     let thread = thread::Builder::new().name("worker".to_owned()).stack_size(STACK_BYTES);
-    thread.spawn(move || match runtime(&parts.pulse) {
-        Ok(runtime) => work(parts, runtime),
-        // Drops its replicas, which the node starts again.
-        Err(error) => error!(tenant = %parts.shared.id, %error, "could not start a worker"),
-    })?;
+    thread.spawn(move || prepared.take_runtime().map(|runtime| work(parts, runtime)))?;
     Ok(Arc::new(Worker { orders: sender, pulse }))
 }
 
@@ -238,7 +262,7 @@ fn work(mut parts: WorkerParts, runtime: Runtime) {
 
 /// Reason why a worker ended.
 enum Ended {
-    /// The node stops, or the worker has no replicas left.
+    /// The node stops.
     Stopped,
     /// A task that all replicas need has panicked.
     ByDefect,

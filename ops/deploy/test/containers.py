@@ -13,6 +13,7 @@ import redis
 
 from load import Load
 from machines import DIST, DOCS, PUT, S3, WORK, block, has, say, sh, start, until
+from takeover import take_over
 
 HERE = Path(__file__).parent
 
@@ -160,6 +161,7 @@ def kubernetes_under_load():
     def plan(what, action):
         planned[what] = load.during(what, lambda: (action(), settle()))
 
+    take_over(run, load)
     plan("rollout restart of everything", lambda: run("kubectl rollout restart -n tenure statefulsets,deployments"))
     run("kubectl patch tenurecluster shop-redis --type merge -p '{\"spec\": {\"replicas\": 2}}'")
     ready("shop-redis")

@@ -13,6 +13,7 @@ import traceback
 from containers import compose, kubernetes_resources, kubernetes_under_load
 from load import Load
 from machines import CACHE, DIST, FLOATING_IP, HOST, S3, WORK, Machine, block, has, resolve, say, sh, start, until
+from takeover import take_over
 
 # Time in which clients write again after the loss of a machine, in seconds.
 GAP_MAX = 6
@@ -209,6 +210,14 @@ def machines_are_lost():
     lose(m1, "plain DNS: ")
     load.check()
     assert all(gaps[name] <= GAP_MAX for gaps in worst.values() for name in ["redis-py", "ioredis"]), worst
+
+
+def a_tenant_is_taken_over():
+    machines, url, ca_pem = three_machines()
+    assert not has(machines[0].run("tenure status"), "has no Landlock")
+    load = Load(url, ca_pem)
+    take_over(machines[0].run, load)
+    load.check()
 
 
 def most_machines_are_lost():
@@ -410,7 +419,7 @@ def doctor_names_the_fix():
 
 
 SCENARIOS = [one_machine_grows_and_shrinks, machines_are_lost, most_machines_are_lost, machines_get_other_addresses, upgrade_and_rollback]
-SCENARIOS += [certificates_renew, doctor_names_the_fix, compose, kubernetes_under_load, kubernetes_resources]
+SCENARIOS += [a_tenant_is_taken_over, certificates_renew, doctor_names_the_fix, compose, kubernetes_under_load, kubernetes_resources]
 
 if len(sys.argv) == 1:
     print(*(scenario.__name__ for scenario in SCENARIOS))

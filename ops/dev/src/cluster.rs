@@ -105,7 +105,7 @@ pub(super) fn layout(api: &ApiClient, saved: &SavedSettings) -> Result<ClusterLa
         // Not used to serve clients. It only marks that TLS is on.
         tls: saved.shape.tls.then(|| ServerCertificate {
             certificate_pem: String::new(),
-            key_pem: String::new(),
+            key: tenure_server::PrivateKey::Pem(String::new()),
         }),
         shards,
         plugins: Vec::new(),

@@ -74,7 +74,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let process = Process::new(&config.data_dir, &arguments.config, |path| {
         Config::read(path)?.settings()
     });
-    let outcome = runtime::serve(&runtime, pin!(run_control(config, process)));
+    let outcome = runtime::serve(&runtime, pin!(run_control(config, process.with_children())));
     runtime.shutdown_background();
     outcome
 }

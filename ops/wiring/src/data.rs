@@ -9,6 +9,7 @@ pub(super) mod health;
 mod launcher;
 #[cfg(debug_assertions)]
 mod mischief;
+mod output;
 pub(super) mod script_compiler;
 mod surroundings;
 pub(super) mod tenant_process;
@@ -77,7 +78,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     // This thread only waits for signals. Tenants have their own processes.
     let runtime = runtime::start()?;
     make_folder(&config.data_dir).or_hint(control::CHECK_DATA_DIR)?;
-    let process = Process::new(&config.data_dir, &arguments.config, Config::read);
+    let process = Process::new(&config.data_dir, &arguments.config, Config::read).with_children();
     let serve = async |node, credentials| run_node(&config, node, credentials, &process, open_files_max).await;
     let outcome = runtime::serve(&runtime, pin!(config.member().run(&process, serve)));
     runtime.shutdown_background();

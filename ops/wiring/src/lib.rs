@@ -19,6 +19,7 @@ pub mod platform_settings;
 mod ports;
 mod private_folder;
 pub mod process;
+mod sandbox;
 mod snapshot;
 pub mod snapshot_store;
 

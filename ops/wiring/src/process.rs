@@ -66,6 +66,7 @@ impl Process {
             disk_free_bytes: 0,
             store: None,
             protection: None,
+            sandbox: None,
         };
         let files = Files {
             data_dir: data_dir.to_owned(),
@@ -79,6 +80,12 @@ impl Process {
             report: watch::Sender::new(report),
             files: Arc::new(Mutex::new(files)),
         }
+    }
+
+    /// Adds the sandbox that its children get.
+    pub(super) fn with_children(self) -> Self {
+        (self.report).send_modify(|report| report.sandbox = Some(crate::sandbox::probe()));
+        self
     }
 
     /// Tells the parent process, systemd and the control plane that the process serves.

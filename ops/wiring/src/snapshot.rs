@@ -55,7 +55,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::read(&arguments.config)?;
     logging::start(config.log_format)?;
     make_folder(&config.data_dir).or_hint("check data_dir, and that this user may read and write there")?;
-    let process = Process::new(&config.data_dir, &arguments.config, Config::read);
+    let process = Process::new(&config.data_dir, &arguments.config, Config::read).with_children();
     loop {
         let runtime = runtime::start()?;
         let mut end = End::Stop;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tenure_admin::Component;
-use tenure_admin::HealthState::Healthy;
+use tenure_admin::HealthState::{Degraded, Healthy};
 
 use super::Findings;
 use crate::view::View;
@@ -12,6 +12,23 @@ use crate::view::View;
 pub(super) fn component(view: &View) -> Option<Component> {
     let (mut found, mut nodes) = (Findings::default(), BTreeMap::<_, Vec<_>>::new());
     for row in view.current_processes() {
+        let hint =
+            "update the kernel, or let its unit or container use that: see design/isolation.md#sandbox in the book";
+        match row
+            .report
+            .sandbox
+            .map(|sandbox| (sandbox.has_seccomp, sandbox.has_landlock))
+        {
+            Some((false, _)) => {
+                let message = "has no seccomp: code that takes the process of a tenant over can harm the others";
+                found.add(Degraded, "NoSeccomp", &row.name, message.to_owned(), hint);
+            }
+            Some((true, false)) => {
+                let message = "has no Landlock: only seccomp keeps the processes of tenants from files";
+                found.add(Healthy, "NoLandlock", &row.name, message.to_owned(), hint);
+            }
+            Some((true, true)) | None => {}
+        }
         let Some(protection) = &row.report.protection else {
             continue;
         };
@@ -40,7 +57,7 @@ pub(super) fn component(view: &View) -> Option<Component> {
 
 #[cfg(test)]
 mod tests {
-    use tenure_types::Protection;
+    use tenure_types::{Protection, Sandbox};
 
     use super::*;
     use crate::testing::{edit_process, installed};
@@ -66,5 +83,16 @@ mod tests {
             "tenants are bounded by cgroups v2 on 2 data nodes; by resource limits and the node's watch on data-2";
         assert_eq!((found.health, &*found.summary), (Healthy, summary));
         assert_eq!(found.findings[0].subjects, ["data-2"]);
+
+        for (has_seccomp, health, reason) in [(true, Healthy, "NoLandlock"), (false, Degraded, "NoSeccomp")] {
+            let has_landlock = !has_seccomp;
+            let sandbox = Some(Sandbox {
+                has_seccomp,
+                has_landlock,
+            });
+            edit_process(&mut view, "data-1", |row| row.report.sandbox = sandbox);
+            let found = component(&view).unwrap();
+            assert!(found.health == health && found.findings.iter().any(|one| one.reason == reason));
+        }
     }
 }

@@ -304,6 +304,7 @@ pub(super) fn process(name: &str, second: u64) -> tenure_control_model::Process 
         disk_free_bytes: 0,
         store: Some(tenure_types::StoreSeen::Unnamed),
         protection: None,
+        sandbox: None,
     };
     let (name, seen_at) = (name.to_owned(), at(second));
     tenure_control_model::Process { name, report, seen_at }

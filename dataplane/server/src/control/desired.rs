@@ -11,8 +11,8 @@ use tenure_types::{Epoch, NodeId, StreamId, TenantId, TenantSpec, User};
 use tenure_wire::control_v1::{self as wire, Desired};
 
 use crate::layout::{
-    ClusterLayout, ClusterName, GatewayLayout, Layout, PluginLayout, ReplicaLayout, Resharding, RouteLayout,
-    ServerCertificate, ShardLayout, SlotRange, Users,
+    ClusterLayout, ClusterName, GatewayLayout, Layout, PluginLayout, PrivateKey, ReplicaLayout, Resharding,
+    RouteLayout, ServerCertificate, ShardLayout, SlotRange, Users,
 };
 
 /// Maximum length of the name of a cluster, a shard or a user.
@@ -198,7 +198,7 @@ fn cluster(wire: &wire::Cluster, of: &ClusterName, refused: &mut Vec<Refused>) -
         spec: serde_json::from_str(&wire.spec).map_err(Invalid::Spec)?,
         tls: wire.tls.as_ref().map(|shown| ServerCertificate {
             certificate_pem: shown.certificate_pem.clone(),
-            key_pem: shown.key_pem.clone(),
+            key: PrivateKey::Pem(shown.key_pem.clone()),
         }),
         shards: shards(&wire.shards)?,
         resharding: wire.resharding.as_ref().map(resharding).transpose()?,
@@ -433,7 +433,7 @@ mod tests {
             },
             tls: Some(ServerCertificate {
                 certificate_pem: "certificate".to_owned(),
-                key_pem: "key".to_owned(),
+                key: crate::layout::PrivateKey::Pem("key".to_owned()),
             }),
             shards: vec![ShardLayout {
                 name: "0001".to_owned(),

@@ -54,6 +54,7 @@ impl World {
         let tenants = crate::InProcess(crate::Parts {
             clock: Arc::clone(&clock) as _,
             read_snapshot: None,
+            confine: None,
             compiler: Some(tenure_tenant::testing::compiler()),
             plugin_host: host(self.compiler.clone()),
         });

@@ -15,9 +15,9 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::resolver::Resolver;
 use crate::entrances::{Accepted, Entrances};
 use crate::layout::ReplicaLayout;
+use crate::resolver::Resolver;
 
 /// Timeout of a connection to a replica. After a power loss nobody answers, but a lost packet is repeated after a second. News of another
 /// primary end the attempt at once.

@@ -104,6 +104,7 @@ impl World {
         InProcess(Parts {
             clock: Arc::clone(&self.clock) as _,
             read_snapshot: Some(Arc::new(read_snapshot)),
+            confine: None,
             compiler: Some(compiler),
             plugin_host: plugins::host(Known::get()),
         })
@@ -151,7 +152,7 @@ const RESTORED: u32 = 77;
 
 /// Reads a snapshot, which is only the id of its stream. There is one with one key for the stream [`RESTORED`].
 fn read_snapshot(
-    mut socket: UnixStream,
+    mut socket: &UnixStream,
     _: &tenure_engine::rdb::Subset,
     options: ImageOptions,
     _: &dyn Fn(Reading),
@@ -404,7 +405,7 @@ async fn an_invalid_cluster_is_refused_and_keeps_its_current_configuration() {
     let mut no_certificate = before.clone();
     no_certificate.tls = Some(ServerCertificate {
         certificate_pem: "none".to_owned(),
-        key_pem: "none".to_owned(),
+        key: crate::layout::PrivateKey::Pem("none".to_owned()),
     });
     for (bad, reason) in [
         (gap, "slot 0 is in no shard"),
@@ -536,7 +537,7 @@ fn certificate_of(names: &[&str]) -> (ServerCertificate, CertificateDer<'static>
     let made = rcgen::generate_simple_self_signed(names).unwrap();
     let shown = ServerCertificate {
         certificate_pem: made.cert.pem(),
-        key_pem: made.signing_key.serialize_pem(),
+        key: crate::layout::PrivateKey::Pem(made.signing_key.serialize_pem()),
     };
     (shown, made.cert.der().clone())
 }

@@ -13,11 +13,13 @@ use tenure_log::{Release, Renew};
 use tenure_ownership::Standing;
 use tenure_tenant::messages::{Amounts, Notice, Passed, PluginId, Refused, Renewal, ReplicaReport, Reply};
 use tenure_tenant::observe::{Watcher, Watchers};
+use tenure_tenant::without_key;
 use tenure_types::{BootTime, GroupId, Incarnation, StreamId, TenantId, TenantLoad};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 
+use super::access::Keys;
 use super::compilers::Compilers;
 use super::strangers::Strangers;
 use super::supervisor::{End, Failure};
@@ -26,6 +28,7 @@ use crate::layout::{ClusterLayout, ClusterName};
 use crate::plugins::Attached;
 use crate::process::{Bounds, Child, Process, Usage};
 use crate::reports::Reports;
+use crate::resolver::Resolver;
 use crate::room::Room;
 use crate::user_changes::UserChanges;
 
@@ -41,9 +44,13 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of readers of the log that a tenant has. A replica has one, and up to seven while log nodes are slow.
 const TAILS_MAX: usize = 1024;
 
-/// Maximum numbers of snapshots that are sent to a tenant, and of its changes of users in flight, for each of its workers. A worker has two
-/// changes, and two that it has just cancelled.
-const SNAPSHOTS_MAX: usize = 5;
+/// Maximum number of connections of a tenant to other replicas: a quarter of the local ports.
+const LINKS_MAX: usize = 7000;
+
+/// Maximum number of snapshots that are sent to a tenant. They take up to five eighths of the node's transfers.
+const SNAPSHOTS_MAX: usize = 8;
+
+/// Maximum number of changes of users in flight for each worker of a tenant. It has two, and two that it has just cancelled.
 const USER_CHANGES_MAX: usize = 4;
 
 /// Maximum size of a change of users. Its command has at most a quarter of that.
@@ -65,6 +72,7 @@ pub(crate) struct Services {
     pub(crate) user_changes: UserChanges,
     pub(crate) compilers: Compilers,
     pub(crate) strangers: Strangers,
+    pub(super) resolver: Resolver,
     /// Usage that was not collected yet.
     usage: Mutex<BTreeMap<StreamId, Amounts>>,
     queries: Mutex<BTreeMap<GroupId, Arc<Semaphore>>>,
@@ -94,6 +102,8 @@ pub(super) struct Inbox {
 pub(super) struct Permits {
     pub(super) compilers: Semaphore,
     pub(super) queries: Semaphore,
+    pub(super) signatures: Semaphore,
+    pub(super) links: Semaphore,
     tails: Arc<Semaphore>,
     snapshots: Arc<Semaphore>,
     user_changes: Arc<Semaphore>,
@@ -107,6 +117,7 @@ struct Known {
     /// Streams of all layouts that it was given. It may read them: a stream never goes to another tenant.
     readable: BTreeSet<StreamId>,
     plugins: BTreeMap<PluginId, Weak<Attached>>,
+    keys: Keys,
     renewals: Vec<Renewal>,
     load: Option<TenantLoad>,
     /// Streams that the tenant has called stuck, and those that the reports have as stuck.
@@ -135,6 +146,7 @@ impl Services {
             user_changes: UserChanges::default(),
             compilers: Compilers::default(),
             strangers: Strangers::default(),
+            resolver: Resolver::default(),
             usage: Mutex::default(),
             queries: Mutex::default(),
         }
@@ -166,8 +178,10 @@ impl Inbox {
                 // One for each worker, and one that is ending.
                 compilers: Semaphore::new(workers + 1),
                 queries: Semaphore::new(TENANT_QUERIES_MAX),
+                signatures: Semaphore::new(1),
+                links: Semaphore::new(LINKS_MAX),
                 tails: Arc::new(Semaphore::new(TAILS_MAX)),
-                snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX * workers)),
+                snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
                 user_changes: Arc::new(Semaphore::new(USER_CHANGES_MAX * workers)),
                 modules: Arc::new(Semaphore::new(1)),
             },
@@ -192,6 +206,23 @@ impl Inbox {
             Notice::Stuck(streams) => {
                 known.stuck = streams.into_iter().filter(|stream| known.has(*stream)).collect();
                 known.report_stuck(&services.reports);
+            }
+            Notice::Sign(handshake, reply) => {
+                if let Some(key) = known.keys.take_signature(&handshake) {
+                    (self.process.for_signing).spawn(Arc::clone(self).sign(key, handshake, reply));
+                }
+            }
+            Notice::Connect(stream, address, reply) => {
+                let mut shards = known
+                    .replicas
+                    .values()
+                    .filter_map(|granted| granted.cluster.shard(stream));
+                let replica = shards.find_map(|shard| shard.replicas.iter().find(|one| one.address == address));
+                if let Some(replica) = replica {
+                    services
+                        .runtime
+                        .spawn(Arc::clone(self).connect(stream, replica.clone(), reply));
+                }
             }
             Notice::LoggedIn => self.needed.notify_one(),
             Notice::Renew(mut renewals) => {
@@ -292,13 +323,13 @@ impl Inbox {
         });
     }
 
-    /// Gives the process the rights that a configuration and a new replica need. Fails if it is ending.
+    /// Gives the process the rights that a configuration and a new replica need. Returns the layout as it may see it. Fails if it is ending.
     pub(super) fn grant(
         &self,
         layout: &Arc<ClusterLayout>,
         plugins: &[Arc<Attached>],
         replica: Option<StreamId>,
-    ) -> Result<(), Undelivered> {
+    ) -> Result<Arc<ClusterLayout>, Undelivered> {
         let mut known = lock(&self.known);
         if self.end().is_some() {
             return Err(Undelivered::Busy);
@@ -315,7 +346,16 @@ impl Inbox {
                 granted.cluster = cluster;
             }
         }
-        Ok(())
+        let Known { keys, replicas, .. } = &mut *known;
+        let key = keys.add(layout);
+        keys.prune(replicas.values().map(|granted| &*granted.cluster));
+        drop(known);
+        Ok(without_key(layout, key.as_ref()))
+    }
+
+    /// Allows the process one handshake.
+    pub(super) fn note_offer(&self) {
+        lock(&self.known).keys.allow_signature();
     }
 
     /// Takes back the rights of a replica that has ended, and its report.

@@ -105,9 +105,9 @@ impl std::ops::Deref for MeasuredShard {
     }
 }
 
-fn cluster(layout: &Arc<ClusterLayout>, plugins: &[Arc<Attached>]) -> Cluster {
+fn cluster(layout: Arc<ClusterLayout>, plugins: &[Arc<Attached>]) -> Cluster {
     Cluster {
-        layout: Arc::clone(layout),
+        layout,
         plugins: plugins.iter().map(|plugin| plugin.for_tenant()).collect(),
     }
 }
@@ -130,8 +130,8 @@ impl Link {
         if self.orders.is_congested() {
             return Err(Undelivered::Busy);
         }
+        let layout = self.inbox.grant(layout, plugins, Some(stream))?;
         let (cluster, (ended, has_ended)) = (cluster(layout, plugins), reply());
-        self.inbox.grant(layout, plugins, Some(stream))?;
         self.orders.send(Order::Host(NewReplica {
             stream,
             cluster,
@@ -158,7 +158,7 @@ impl Link {
     pub(crate) fn configure(&self, layout: &Arc<ClusterLayout>, plugins: &[Arc<Attached>]) -> Confirmed {
         let (done, confirmed) = reply();
         // The next process gets the new configuration anyway.
-        if self.inbox.grant(layout, plugins, None).is_ok() {
+        if let Ok(layout) = self.inbox.grant(layout, plugins, None) {
             self.orders.send(Order::Configure(cluster(layout, plugins), done));
         }
         confirmed.shared()
@@ -173,6 +173,7 @@ impl Link {
     /// Offers a client to a replica. Returns the way for its socket, or `None` if it is refused. Waits while the replica is busy.
     pub(crate) async fn offer(&self, offer: Offer) -> Option<Reply<Handed>> {
         let (accepted, answer) = Some(reply()).filter(|_| !self.orders.is_congested())?;
+        self.inbox.note_offer();
         self.orders.send(Order::Offer(offer, accepted));
         answer.await
     }

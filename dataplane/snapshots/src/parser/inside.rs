@@ -29,14 +29,14 @@ pub struct Loaded {
 ///
 /// Loads only the keys of `subset`. `on_progress` gets the snapshot that is being read, and the number of bytes that were read of its file.
 pub fn load_newest(
-    socket: UnixStream,
+    socket: &UnixStream,
     subset: &Subset,
     options: ImageOptions,
     on_progress: &dyn Fn(&Manifest, u64),
 ) -> Result<Option<Loaded>, LoadError> {
     socket.set_nonblocking(false)?;
     loop {
-        let manifest = match receive(&socket)? {
+        let manifest = match receive(socket)? {
             (Request::Load, body) => manifest(&body)?,
             (Request::NoSnapshot { damaged: 0, .. }, _) => return Ok(None),
             (Request::NoSnapshot { stream, damaged }, _) => {
@@ -46,9 +46,9 @@ pub fn load_newest(
             (Request::StoreFailed(reason), _) => return Err(ObjectError::Forwarded { reason }.into()),
             _ => return Err(io::Error::from(io::ErrorKind::InvalidData).into()),
         };
-        let loaded = load(&socket, &manifest, subset, options, on_progress);
+        let loaded = load(socket, &manifest, subset, options, on_progress);
         // A node that has stopped waiting does not spoil the result. Without one, the next read fails.
-        let _ = send(&socket, loaded.as_ref().err().unwrap_or(&Answer::Done), &[]);
+        let _ = send(socket, loaded.as_ref().err().unwrap_or(&Answer::Done), &[]);
         match loaded {
             Ok(image) => return Ok(Some(Loaded { manifest, image })),
             Err(Answer::TooLarge) => return Err(LoadError::TooLarge),

@@ -28,6 +28,9 @@ const PIECES_OF_ONE_MAX: u32 = 5;
 /// Time for one piece after which a parser loses its permits and the pieces that were read ahead. It keeps only that piece.
 const PIECE_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// Pause after a parser has called a snapshot unreadable.
+const UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
+
 /// Error when loading a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
@@ -147,7 +150,7 @@ impl Store {
     ) -> BoxFuture<'a, Result<Option<Loaded>, LoadError>> {
         Box::pin(async move {
             let ((ours, theirs), (to, loaded), subset) = (UnixStream::pair()?, oneshot::channel(), subset.clone());
-            let load = move || drop(to.send(load_newest(theirs, &subset, options, &*on_progress)));
+            let load = move || drop(to.send(load_newest(&theirs, &subset, options, &*on_progress)));
             std::thread::Builder::new().spawn(load)?;
             self.serve_newest(stream, ours).await;
             loaded.await.map_err(io::Error::other)?
@@ -208,6 +211,8 @@ impl Store {
         peer.send(&Request::Load, text.as_bytes()).await?;
         let answer = self.give_file(peer, &file, stored, check).await?;
         if let Answer::Unreadable(reason) = answer {
+            // Only the parser says so, and a hostile one could fill the log with it.
+            tokio::time::sleep(UNREADABLE_PAUSE).await;
             let reason = reason.to_string();
             return Err(damaged(Damage::Content { reason }));
         }

@@ -115,7 +115,9 @@ pub(super) const RELAY: SessionCommand = SessionCommand::new(RELAY_SPEC, |call| 
     let mut streams = partner.filter(|_| &call.args[3] != APPLIED).into_iter().chain([own]);
     // An open link asks for other messages with the secret of its start.
     let is_open = call.session.subscriptions(Topic::Relay) > 0 && &call.args[3] != APPLIED;
-    if !is_open && !streams.any(|stream| call.args[2].ct_eq(&secret(&cluster, stream)).into()) {
+    if !is_open
+        && !streams.any(|stream| secret(&cluster, stream).is_some_and(|secret| call.args[2].ct_eq(&secret).into()))
+    {
         return Err(SessionError::WrongRelaySecret);
     }
     if &call.args[3] == IN_USE {

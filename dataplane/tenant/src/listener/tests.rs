@@ -17,7 +17,6 @@ use crate::client::{End, LOGIN_BYTES_MAX, LOGIN_TIMEOUT};
 use crate::forwarded::{ACCEPTED, Forwarded, PeerKey};
 use crate::layout::{ClusterLayout, ServerCertificate, limit};
 use crate::testing::{Peer, Served, cluster, cluster_with, header, request, serve, serve_peer, serve_with, until};
-use crate::tls::server_config;
 use crate::worker::sweep_replica;
 
 const NO_AUTH: &str = "-NOAUTH Authentication required.\r\n";
@@ -39,9 +38,9 @@ async fn with_tls_for(cluster: ClusterLayout) -> (Served, TlsConnector) {
     let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
     let shown = ServerCertificate {
         certificate_pem: made.cert.pem(),
-        key_pem: made.signing_key.serialize_pem(),
+        key: crate::layout::PrivateKey::Pem(made.signing_key.serialize_pem()),
     };
-    let config = server_config(&shown, None).unwrap();
+    let config = crate::testing::server_config(&shown);
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());

@@ -30,7 +30,6 @@ async fn a_second_replica_of_a_stream_is_refused_until_the_first_has_ended() {
     assert!(matches!(host(&tenant, &layout), Err(Failed::Invalid)));
     tenant.remove(layout.shards[0].stream);
     assert!(first.await.is_none(), "it was not unused");
-    assert!(tenant.measure().await.is_empty(), "its worker ends with it");
     host(&tenant, &layout).unwrap();
 }
 

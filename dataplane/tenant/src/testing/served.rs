@@ -394,6 +394,13 @@ impl Node {
                 reply.send(has_room.load(Ordering::Relaxed));
             } else if let Notice::ChangeUsers(_, reply) = notice {
                 reply.send(Err(ChangeError::NoSession));
+            } else if let Notice::Connect(_, address, reply) = notice {
+                let linked = std::net::TcpStream::connect(address.to_string()).map(|socket| {
+                    socket.set_nonblocking(true).unwrap();
+                    let (socket, is_open) = (socket.into(), crate::messages::reply().0);
+                    crate::messages::Linked { socket, is_open }
+                });
+                reply.send(linked.map_err(|error| error.to_string()));
             }
         }));
         node.change_platform(|platform| platform.durable_copies = 2);
@@ -461,7 +468,7 @@ pub(crate) fn process() -> Process {
             clients_memory_bytes_max: 1 << 30,
             engine_version: ENGINE_VERSION,
         },
-        logs: vec![Arc::new(log)],
+        workers: vec![crate::worker::Prepared::new(Arc::new(log)).unwrap()],
         clock: Clocks::new(clock),
         snapshots: None,
         compiler: compiler(),

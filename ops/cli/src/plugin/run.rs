@@ -142,6 +142,7 @@ fn start(options: DataNodeOptions, clock: Arc<dyn Clock>, module: Arc<dyn Module
     let tenants = InProcess(Parts {
         clock: Arc::clone(&clock) as _,
         read_snapshot: None,
+        confine: None,
         compiler: Some(Arc::new(tenure_scripts::CompileInProcess)),
         plugin_host: Arc::new(move || Ok(Arc::clone(&host))),
     });

@@ -28,7 +28,7 @@ struct Attack {
     writes: u64,
     /// Socket to which each process of a tenant connects.
     processes: UnixListener,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 /// Process of a tenant.
@@ -70,7 +70,7 @@ impl Attack {
             plane,
             cluster,
             processes,
-            _folder: folder,
+            folder,
         };
         (attack, hostile)
     }
@@ -288,4 +288,63 @@ async fn a_shard_whose_data_does_not_fit_says_how_much_it_needs_and_ends_no_proc
         serves(&cluster).await;
     }
     assert!(is_alive(next.id));
+}
+
+#[tokio::test]
+async fn a_process_that_was_taken_over_reaches_no_file_socket_or_process_and_cannot_fill_the_log() {
+    let (mut attack, mut hostile) = Attack::begin("sandbox", None).await;
+    if !about(hostile.id, "status").contains("Seccomp_filters") {
+        return drop(writeln!(io::stderr(), "not run: this kernel has no seccomp"));
+    }
+    let (node, url) = (attack.node().id(), attack.cluster.url_address());
+    let (folder, file) = (
+        attack.folder.path().display(),
+        attack.node().output().display().to_string(),
+    );
+    let [neighbour] = Vec::from_iter(
+        children(node, "tenure-tenant")
+            .into_iter()
+            .filter(|id| *id != hostile.id),
+    )[..] else {
+        panic!("each tenant has a process");
+    };
+    let attempts = format!(
+        "read {file},read /proc/{node}/environ,write /proc/self/oom_score_adj,write {folder}/new,list /proc,look {file},fork /bin/true,\
+        connect {url},connect-unix {folder}/socket,listen 127.0.0.1:0,udp 127.0.0.1:0,pair,copy,share,linger,survive,\
+        signal {node},signal {neighbour},see {node},limit {node},limit {}",
+        hostile.id
+    );
+    for attempt in attempts.split(',') {
+        let answer = hostile.attempt(attempt).await.unwrap();
+        assert!(answer.contains("Unsupported"), "{attempt}: {answer}");
+    }
+    attack.neighbour_writes().await;
+
+    let mut client = attack.cluster.client().await;
+    let () = (redis::cmd("EVAL").arg("return 1").arg(0).query_async(&mut client).await).unwrap();
+    let filters = |status: &str| {
+        status
+            .lines()
+            .find(|line| line.starts_with("Seccomp_filters"))
+            .map(str::to_owned)
+    };
+    let [compiler] = children(node, "tenure-compiler").try_into().unwrap();
+    for child in [hostile.id, compiler] {
+        for thread in fs::read_dir(format!("/proc/{child}/task")).unwrap().flatten() {
+            let status = fs::read_to_string(thread.path().join("status"));
+            assert!(!status.is_ok_and(|status| filters(&status) == filters(&about(node, "status"))));
+        }
+    }
+
+    hostile.attempt("spin").await;
+    attack.neighbour_writes().await;
+    hostile.begin("crash").await;
+    let mut hostile = attack.until_replaced(hostile, "has crashed").await;
+
+    hostile.attempt("log ERROR forged").await;
+    hostile.begin(&format!("shout {}", "a".repeat(1000))).await;
+    let output = || fs::read_to_string(&file).unwrap();
+    until_true("its lines are dropped", async || output().contains("logs too much")).await;
+    assert!(output().contains("ERROR forged process=tenant-") && output().len() < 2 << 20);
+    attack.neighbour_writes().await;
 }

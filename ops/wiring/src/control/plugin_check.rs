@@ -3,8 +3,10 @@
 //! Limits are set before the module is read. So whatever the module makes the compiler do, only this process is
 //! affected, and the compiled code is discarded with it. Prints an [`Outcome`] as one line of JSON to stdout.
 
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::num::NonZeroU32;
+use std::os::unix::fs::FileExt;
 
 use anyhow::Context;
 use clap::Args;
@@ -14,10 +16,8 @@ use tenure_plugin_abi::MODULE_BYTES_MAX;
 use tenure_plugin_host::{Options, PluginHost};
 use tenure_program::failure::{DEFECT, Failure, OrHint};
 
+use crate::cgroups::field;
 use crate::confine::confine;
-
-/// Maximum number of open files: standard input, output and error, and those that the runtime opens for a moment.
-const FILES_MAX: u64 = 16;
 
 /// Maximum growth of the resident memory by a check. Each data node needs as much while it compiles the module in its own process. A plugin
 /// in Go of 3.5 MiB needs 95 MiB.
@@ -47,6 +47,8 @@ pub(crate) enum Outcome {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let status = File::open("/proc/self/status").ok();
+    let peak_resident_bytes = || status.as_ref().and_then(peak_resident_bytes).unwrap_or(0);
     limit_resources(arguments)
         .context("could not limit this process")
         .or_hint(DEFECT)?;
@@ -78,13 +80,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     written.context("could not write to stdout").or_hint(DEFECT)
 }
 
-/// Returns the most memory that this process has used so far, or 0 without `/proc`.
-fn peak_resident_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let field = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-    field.and_then(|kib| kib.trim().parse::<u64>().ok()).unwrap_or(0) << 10
+/// Returns the most memory that this process has used so far, from its file `status`.
+fn peak_resident_bytes(status: &File) -> Option<u64> {
+    let mut text = [0; 16 << 10];
+    let length = status.read_at(&mut text, 0).ok()?;
+    Some(field(&String::from_utf8_lossy(&text[..length]), "VmHWM:")? << 10)
 }
 
 /// Limits the resources of this process. The limits cannot be raised again.
@@ -94,7 +94,7 @@ fn limit_resources(arguments: &Arguments) -> io::Result<()> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
     confine(&[
         (Resource::Fsize, 0),
-        (Resource::Nofile, FILES_MAX),
+        (Resource::Nofile, 0),
         (Resource::As, arguments.memory_bytes),
         (Resource::Cpu, arguments.cpu_seconds),
     ])

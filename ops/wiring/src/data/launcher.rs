@@ -4,18 +4,21 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
+use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{self, Command, ExitStatus, Stdio};
+use std::process::{self, Command, ExitStatus};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::{env, fs, io};
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 use tenure_server::{Bounds, Child, Launcher, Memory, Program, Usage};
 use tenure_types::{Protection, TenantId};
+use tokio::task::JoinHandle;
 use tracing::info;
 
 use super::config::Config;
+use super::output;
 use crate::cgroups::Cgroup;
 use crate::children::{self, Children, Watched};
 use crate::logging::{FILTER_VARIABLE, LogFormat};
@@ -28,6 +31,7 @@ const UNTOUCHED_BYTES: u64 = 1 << 30;
 pub(super) struct Processes {
     children: Children,
     arguments: Vec<String>,
+    log_format: LogFormat,
     workers: NonZeroUsize,
     /// Memory that all tenants share, as the kernel sees it.
     all_bytes: u64,
@@ -42,6 +46,8 @@ struct Running {
     /// `None` once it has ended, after which another process can have its id.
     alive: Mutex<Option<Alive>>,
     watched: Arc<Watched>,
+    /// Copies its log lines.
+    output: Option<JoinHandle<()>>,
     program: Program,
     workers: NonZeroUsize,
     all_bytes: u64,
@@ -74,6 +80,7 @@ impl Processes {
         let processes = Self {
             children,
             arguments,
+            log_format: config.log_format,
             workers: config.workers,
             all_bytes: protection
                 .cgroup_version
@@ -95,7 +102,6 @@ impl Processes {
         // Each arena of jemalloc costs an idle tenant memory and a thread. Only workers allocate much.
         let (variable, options) = children::ALLOCATOR_OPTIONS;
         command.env(variable, format!("{options},narenas:{}", self.workers));
-        command.stderr(Stdio::inherit());
         command
     }
 
@@ -119,7 +125,18 @@ impl Processes {
 
 impl Launcher for Processes {
     fn launch(&self, program: Program, tenant: TenantId, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
-        let mut child = self.command(program, socket).spawn()?;
+        let (mut command, mut output) = (self.command(program, socket), None);
+        if program == Program::Tenant {
+            let (own, theirs) = UnixStream::pair()?;
+            own.set_nonblocking(true)?;
+            let (own, name) = (
+                tokio::net::UnixStream::from_std(own)?,
+                format!("tenant-{}", tenant.get()),
+            );
+            output = Some(tokio::spawn(output::copy(own, self.log_format, name)));
+            command.stderr(OwnedFd::from(theirs));
+        }
+        let mut child = command.spawn()?;
         let placed = self.place(program, tenant, child.id());
         let cgroup = placed.inspect_err(|_| drop(child.kill().and_then(|()| child.wait())))?;
         let label = if program == Program::Tenant {
@@ -134,6 +151,7 @@ impl Launcher for Processes {
                 cgroup,
                 highest_bytes: 0,
             })),
+            output,
             program,
             workers: self.workers,
             all_bytes: self.all_bytes,
@@ -201,6 +219,10 @@ impl Child for Running {
         let mut alive = lock(&self.alive);
         let child = &mut alive.as_mut().ok_or(io::ErrorKind::NotFound)?.child;
         child.kill()?;
+        // Its last lines may say why it has ended. Until it is reaped, no other process gets its id.
+        if self.output.as_ref().is_some_and(|output| !output.is_finished()) {
+            return Ok(None);
+        }
         let Some(status) = child.try_wait()? else {
             return Ok(None);
         };

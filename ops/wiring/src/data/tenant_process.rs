@@ -1,5 +1,5 @@
 //! `tenure tenant-process`: runs the replicas of one tenant. Data nodes run it; it is not meant for people.
-//! It gets no configuration, no credentials and no environment, only a socket to its node.
+//! It gets no configuration, no credentials and no environment, only a socket to its node. It is in its [sandbox] before it hears of its tenant.
 
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use tenure_snapshots::{LoadError, Loaded, Manifest};
 use tenure_tenant::Parts;
 use tenure_tenant::process::{Reading, Snapshot, SnapshotsError, TooLarge};
 
-use crate::children;
 use crate::logging::{self, LogFormat};
+use crate::{children, sandbox};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -40,14 +40,21 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         LogFormat::Text
     })?;
     #[cfg(debug_assertions)]
-    if let Some(socket) = &arguments.mischief {
-        super::mischief::start(socket).or_hint(DEFECT)?;
-    }
+    let test = (arguments.mischief.as_ref().map(UnixStream::connect).transpose())
+        .or_hint(DEFECT)?
+        .map(Arc::new);
+    let confine = move || {
+        sandbox::enter(|| Ok(()))?;
+        #[cfg(debug_assertions)]
+        test.clone().map(super::mischief::start).transpose()?;
+        Ok(())
+    };
     let parts = Parts {
         clock: Arc::new(MachineClock),
         read_snapshot: Some(Arc::new(read_snapshot)),
         compiler: None,
         plugin_host: Arc::new(plugin_host),
+        confine: Some(Arc::new(confine)),
     };
     let served = children::begin("tenure-tenant").map_err(Into::into);
     let served = served.and_then(|socket| tenure_tenant::run(socket, parts));
@@ -55,7 +62,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn read_snapshot(
-    socket: UnixStream,
+    socket: &UnixStream,
     subset: &Subset,
     options: ImageOptions,
     on_progress: &dyn Fn(Reading),

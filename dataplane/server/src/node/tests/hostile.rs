@@ -9,17 +9,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tenure_channel::{Sender, Trust};
 use tenure_log::{Append, Create, Draft, Fence, Nomination, Release, Renew};
+use tenure_tenant::ClusterKey;
 use tenure_tenant::messages::{
-    Amounts, LogCall, MeasuredWorker, Notice, Order, PluginId, Protobuf, Renewal, Reply, Tick, reply,
+    Amounts, Handshake, LogCall, MeasuredWorker, Notice, Order, PluginId, Protobuf, Renewal, Reply, Tick, reply,
 };
 use tenure_tenant::testing::plugins::FakePlugin;
 use tenure_types::{Incarnation, LeaseLength, Lsn, Owner};
 use tenure_wire::control_v1::UserChange;
+use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
 
 use super::*;
 use crate::tenants::MeasuredTenant;
-use crate::{Child, Program};
+use crate::{Child, PrivateKey, Program};
 
 const LEASE: LeaseLength = LeaseLength::from_millis(300).unwrap();
 
@@ -68,7 +70,8 @@ struct Attack {
 
 impl Attack {
     async fn begin() -> Self {
-        let (world, red, mut blue) = (World::new(), of_tenant("red", 1), of_tenant("blue", 2));
+        let (world, mut red, mut blue) = (World::new(), of_tenant("red", 1), of_tenant("blue", 2));
+        red.tls = Some(certificate().0);
         blue.plugins = vec![FakePlugin::new("t", "1.0.0").layout()];
         let ((test, socket), process) = (oneshot::channel(), Arc::<Nobody>::default());
         let launcher = Arc::new(Impostor(
@@ -367,6 +370,52 @@ async fn the_node_releases_only_the_own_epochs_of_a_process_only_after_their_wai
         .await;
         assert_eq!(world.ownership(red).await.epoch, Epoch::new(1 + u64::from(is_released)));
         assert!(!world.ownership(red).await.released && !world.ownership(blue).await.released);
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_gets_no_key_and_one_signature_for_each_client() {
+    let mut attack = Attack::begin().await;
+    let mut next = async || attack.orders.recv().await.unwrap();
+    let hosted = loop {
+        if let Order::Host(hosted) = next().await {
+            break hosted;
+        }
+    };
+    let shown = hosted.cluster.layout.tls.as_ref().unwrap();
+    let PrivateKey::AtNode { schemes, .. } = &shown.key else {
+        panic!("it has the key");
+    };
+    let (own, other) = (ClusterKey::id_of(shown), ClusterKey::id_of(&certificate().0));
+    for (has_client, key, is_signed) in [
+        (false, own, false),
+        (true, other, false),
+        (true, own, true),
+        (false, own, false),
+    ] {
+        if has_client {
+            let mut client = TcpStream::connect(address(&attack.red)).await.unwrap();
+            client.write_all(b"PING\r\n").await.unwrap();
+            while !matches!(attack.orders.recv().await, Some(Order::Offer(..))) {}
+        }
+        let (scheme, message) = (schemes[0], vec![0; 100]);
+        let signature = attack.ask(|reply| Notice::Sign(Handshake { key, scheme, message }, reply));
+        assert_eq!(signature.await.is_some(), is_signed);
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_is_connected_only_with_the_replicas_of_its_own_streams() {
+    let attack = Attack::begin().await;
+    let [red, blue] = [&attack.red, &attack.blue].map(|cluster| &cluster.shards[0]);
+    for (named, at, is_connected) in [
+        (red, red, true),
+        (red, blue, false),
+        (blue, blue, false),
+        (blue, red, false),
+    ] {
+        let socket = attack.ask(|reply| Notice::Connect(named.stream, at.replicas[0].address.clone(), reply));
+        assert_eq!(socket.await.is_some_and(|socket| socket.is_ok()), is_connected);
     }
 }
 

@@ -109,7 +109,7 @@ mod tests {
         let mut cluster = layout();
         cluster.tls = Some(ServerCertificate {
             certificate_pem: String::new(),
-            key_pem: String::new(),
+            key: crate::layout::PrivateKey::Pem(String::new()),
         });
         let mut server = Server::of(cluster);
         let expected = expected(&server, "tls-port");

@@ -162,7 +162,7 @@ async fn strangers_neither_use_a_quota_nor_learn_it_and_links_of_replicas_do_not
     assert_eq!(throttled(&served), 0);
 
     let mut link = served.connect().await;
-    let secret = crate::relay::secret(&cluster, served.replica.stream());
+    let secret = crate::testing::relay_secret(&cluster, served.replica.stream());
     link.send(encode(&[&b"PUBSUB"[..], b"RELAY", &secret, b"x"])).await;
     link.expect("*1\r\n$5\r\nrelay\r\n").await;
     drop(first);

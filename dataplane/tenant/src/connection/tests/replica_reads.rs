@@ -200,7 +200,7 @@ async fn a_moving_replica_that_wait_has_passed_over_serves_no_reads_without_thos
         let (served, _) = primary(ClusterMode::Standalone).await;
         let mut moving = Arc::unwrap_or_clone(served.replica.cluster());
         moving.spec.replicas = 0;
-        let secret = crate::relay::secret(&moving, served.replica.stream());
+        let secret = crate::testing::relay_secret(&moving, served.replica.stream());
         served.replica.topology().set_layout(Arc::new(moving));
         let words = [&b"PUBSUB"[..], b"RELAY", &secret, b"applied", b"0", records.as_bytes()];
         let mut link = served.connect().await;

@@ -34,7 +34,7 @@ async fn linked_by<const N: usize>(words: &str) -> (Served, Peer<TcpStream>, [Pe
     let ((served, mut peer), mut links) = (serve_peer(layout).await, Vec::new());
     peer.request(words).await;
     for port in ports {
-        let mut link = Peer(port.accept().await.unwrap().0);
+        let mut link = Peer(crate::testing::in_time(port.accept()).await.unwrap().0);
         answer(&mut link, 0, 1).await;
         links.push(link);
     }

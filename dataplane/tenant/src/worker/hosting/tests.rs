@@ -162,7 +162,7 @@ fn hosting(shared: &Arc<Shared>) -> Hosting {
     Hosting::new(
         Arc::clone(shared),
         Arc::default(),
-        Arc::clone(&shared.process.logs[0].log),
+        Arc::clone(&shared.process.workers[0].log.log),
     )
 }
 
@@ -225,7 +225,7 @@ async fn the_removal_of_a_replica_is_reported_when_it_is_complete() {
     let address = open_port(shared.entrances.clone(), stream, Arc::clone(&shared.node));
     hosting.host(hosted);
     tokio::task::spawn_local(observe_for_tests(
-        Arc::clone(&shared.process.logs[0].log),
+        Arc::clone(&shared.process.workers[0].log.log),
         Rc::clone(hosting.replicas()),
         MOMENT,
     ));

@@ -24,7 +24,7 @@ const NAMES_MAX: usize = 4096;
 type Lookup = Arc<dyn Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync>;
 
 /// Cache of the addresses of names.
-pub(super) struct Resolver {
+pub(crate) struct Resolver {
     lookup: Lookup,
     names: Mutex<BTreeMap<Arc<str>, watch::Sender<Answer>>>,
 }
@@ -55,7 +55,7 @@ impl std::fmt::Debug for Resolver {
 
 impl Resolver {
     /// Connects with the first address of the host that accepts. The caller sets the timeout.
-    pub(super) async fn connect(&self, address: &Address) -> io::Result<TcpStream> {
+    pub(crate) async fn connect(&self, address: &Address) -> io::Result<TcpStream> {
         let mut answers = match &address.host {
             Host::Ip(ip) => return TcpStream::connect((*ip, address.port)).await,
             Host::Name(name) => self.resolve(name),
