@@ -36,5 +36,5 @@ pub use key::{Key, PublicKey};
 pub use name::Name;
 pub use secured::Secured;
 pub use supplied::{PublicFace, Supplied};
-pub use tls::{client_config, server_config};
+pub use tls::{client_config, crypto_provider, server_config};
 pub use token::{JoinToken, ParseJoinTokenError};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::ResolvesServerCert;
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, NamedGroup, RootCertStore, ServerConfig};
 use rustls_pki_types::PrivateKeyDer;
 
 use crate::{Certificate, IdentityError};
@@ -26,8 +26,20 @@ pub fn client_config(authorities: &[Certificate]) -> Result<Arc<ClientConfig>, I
     Ok(Arc::new(builder.with_no_client_auth()))
 }
 
+/// Returns the cryptography of all our TLS.
+#[expect(
+    deprecated,
+    reason = "it has no post-quantum key exchange. The other provider, aws-lc, would be a second library of cryptography to build"
+)]
+pub fn crypto_provider() -> CryptoProvider {
+    let mut provider = ring::default_provider();
+    // rustls would prefer this group. Every peer supports one of the others, which are twenty times as fast.
+    provider.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+    provider
+}
+
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(crypto_provider())
 }
 
 pub(crate) fn roots(authorities: &[Certificate]) -> Result<Arc<RootCertStore>, IdentityError> {
@@ -48,5 +60,16 @@ pub(crate) fn certified<'c>(
         Ok(certified) => Ok(Arc::new(certified)),
         Err(rustls::Error::InconsistentKeys(_)) => Err(IdentityError::OtherKey),
         Err(error) => Err(IdentityError::tls(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_stranger_can_choose_a_slow_key_exchange() {
+        let groups = Vec::from_iter(crypto_provider().kx_groups.iter().map(|group| group.name()));
+        assert_eq!(groups, [NamedGroup::X25519, NamedGroup::secp256r1]);
     }
 }

@@ -254,7 +254,7 @@ impl Admitted {
         // After a crash between 1 and 3 the row has no outcome. The resource shows whether the change was made.
         audit.begin(shared).await?;
         // A tenant can make its cluster slow.
-        let permits = Some((running, changing)).filter(|_| !self.request.waits_for_cluster);
+        let permits = (!self.request.waits_for_cluster).then_some((running, changing));
         let call = service.view().await.map(|view| self.call(tenant, input, view));
         let outcome = async { call.as_ref().map_err(ApiError::clone)?.run_once().await }.await;
         audit.complete(shared, &outcome).await;

@@ -20,7 +20,7 @@ pub(crate) use key::{api_key, role};
 pub(crate) use lease::{lease, log_groups};
 pub(crate) use node::node;
 pub(crate) use operation::operation;
-pub(crate) use plugin::{plugin, plugin_log_line};
+pub(crate) use plugin::{hex, plugin, plugin_log_line};
 pub(crate) use record::{NO_KEY, audit_entry, event};
 pub(crate) use shard::shards;
 pub(crate) use snapshot::snapshot;

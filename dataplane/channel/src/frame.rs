@@ -43,11 +43,12 @@ impl Frame {
     pub(crate) fn of(kind: Kind, subject: u64, value: &impl Serialize) -> Option<Self> {
         let mut bytes = Vec::with_capacity(256);
         bytes.resize(Header::BYTES, 0);
-        let (bytes, attached) = attachments::collect(|| postcard::to_extend(value, bytes));
+        let (encoded, attached) = attachments::collect(|| postcard::to_extend(value, &mut bytes));
+        encoded.ok()?;
         Some(Self {
             kind,
             subject,
-            bytes: bytes.ok()?,
+            bytes,
             attached,
         })
     }

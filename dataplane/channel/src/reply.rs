@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use futures::FutureExt;
 use futures::channel::oneshot;
+use postcard::{DeserializerError, UnexpectedEnd};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 
@@ -49,7 +50,7 @@ pub(crate) struct Awaited {
 }
 
 /// Function that decodes an answer, and gives it to whoever waits.
-pub(crate) type Deliver = Box<dyn FnOnce(&[u8]) -> postcard::Result<()> + Send>;
+pub(crate) type Deliver = Box<dyn FnOnce(&[u8]) -> Result<(), DeserializerError<UnexpectedEnd, Infallible>> + Send>;
 
 /// Reply that has come from the other process.
 pub(crate) struct Owed {

@@ -102,7 +102,7 @@ impl Frame {
 
     /// Returns the value with this name in a map, or in an array of names and values.
     pub(crate) fn field(&self, name: &str) -> Option<&Self> {
-        let mut pairs = self.children.chunks_exact(2);
+        let mut pairs = self.children.as_chunks::<2>().0.iter();
         pairs.find(|pair| pair[0].bytes() == name.as_bytes())?.last()
     }
 

@@ -346,7 +346,7 @@ impl Control {
                 }
                 changed = wanted.changed() => {
                     if changed.is_err() {
-                        return std::future::pending().await;
+                        std::future::pending::<!>().await
                     }
                     retry_after = RETRY_AFTER_MIN;
                 }

@@ -15,7 +15,7 @@
 //! metrics, probe, gateway, entrances       # the ports
 //! tenants                                  # all orders and notices
 //! reports, room, plugins, user_changes     # services for tenants
-//! process, layout, task, generated
+//! process, resolver, layout, task, generated
 //! ```
 
 mod control;

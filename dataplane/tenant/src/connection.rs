@@ -161,7 +161,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             replica,
             table,
             buffers,
-            seat: Some(seat).filter(|_| !client.is_admitted()),
+            seat: (!client.is_admitted()).then_some(seat),
             client,
             session,
             routes,

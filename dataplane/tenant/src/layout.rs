@@ -6,6 +6,7 @@ mod users;
 use std::fmt;
 use std::time::Duration;
 
+use sha2::{Digest, Sha256};
 use tenure_engine::Slots;
 use tenure_types::{
     Address, ClusterMode, ClusterSpec, ClusterSpecError, Epoch, NodeId, StreamId, TenantId, TenantSpec,
@@ -345,6 +346,23 @@ impl ClusterLayout {
         after.retired.append(&mut after.shards);
         (after.shards, after.spec) = (children, spec);
         Some(after)
+    }
+
+    /// Returns the secret that opens a link to a replica of this stream. Only the nodes of the cluster know all of its parts.
+    pub(crate) fn relay_secret(&self, stream: StreamId) -> Option<[u8; 32]> {
+        let mut hash = Sha256::new_with_prefix("tenure relay");
+        hash.update(stream.to_bits().to_le_bytes());
+        hash.update(self.seed.to_le_bytes());
+        // The order of SCAN depends on the seed, so a client could compute the seed.
+        match self.tls.as_ref().map(|tls| &tls.key) {
+            Some(PrivateKey::AtNode { relay_secrets, .. }) => return relay_secrets.get(&stream).copied(),
+            Some(PrivateKey::Pem(pem)) => hash.update(pem),
+            None => {
+                let passwords = self.users.iter().flat_map(|user| user.passwords.items());
+                passwords.for_each(|password| hash.update(password));
+            }
+        }
+        Some(hash.finalize().into())
     }
 
     /// Whether another layout has the same certificate, and the same authorities for clients.

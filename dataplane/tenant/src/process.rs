@@ -1,17 +1,23 @@
 //! Process of a tenant: its settings, its ways to the log and the object store, and its resources.
 
-use std::sync::Arc;
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use tenure_scripts::Compiler;
+use tokio::runtime::{Builder, Runtime};
 
 pub use crate::budget::{Account, Pool, Pools, Share};
 use crate::client::ClientIds;
 pub use crate::clocks::Clocks;
+use crate::leases::Pulse;
 use crate::messages::Settings;
+use crate::remote::LogLink;
 use crate::snapshots::Snapshots;
 pub use crate::snapshots::{ReadSnapshot, Reading, Snapshot, SnapshotsError, TooLarge};
-use crate::worker::Prepared;
+
+/// Maximum number of threads on which a worker loads snapshots, moves keys between shards, and runs handshakes.
+pub(crate) const HELPERS_MAX: usize = 32;
 
 /// Starts the runtime of one tenant's plugins, or returns the reason why it can't. Not called before the tenant has a plugin, nor after a
 /// success.
@@ -30,6 +36,44 @@ pub(crate) struct Process {
     pub(crate) pools: Pools,
     pub(crate) seeds: Seeds,
     pub(crate) client_ids: Arc<ClientIds>,
+}
+
+/// Runtime of a worker that has not started. Made ahead, because a process in its sandbox can't make file descriptors.
+pub(crate) struct Prepared {
+    runtime: Mutex<Option<Runtime>>,
+    pub(crate) pulse: Arc<Pulse>,
+    pub(crate) log: Arc<LogLink>,
+}
+
+impl Prepared {
+    pub(crate) fn new(log: Arc<LogLink>) -> io::Result<Arc<Self>> {
+        let pulse = Arc::<Pulse>::default();
+        let runtime = Mutex::new(Some(runtime(&pulse)?));
+        Ok(Arc::new(Self { runtime, pulse, log }))
+    }
+
+    pub(crate) fn take_runtime(&self) -> Option<Runtime> {
+        self.runtime.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+impl Drop for Prepared {
+    fn drop(&mut self) {
+        // An ordinary drop would panic within another runtime.
+        if let Some(runtime) = self.take_runtime() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+fn runtime(pulse: &Arc<Pulse>) -> io::Result<Runtime> {
+    let (parks, wakes) = (Arc::clone(pulse), Arc::clone(pulse));
+    Builder::new_current_thread()
+        .enable_all()
+        .max_blocking_threads(HELPERS_MAX)
+        .on_thread_park(move || parks.set_awake(false))
+        .on_thread_unpark(move || wakes.set_awake(true))
+        .build()
 }
 
 /// Generator of seeds for replicas.

@@ -17,11 +17,10 @@ use crate::client::ClientIds;
 use crate::clocks::Clocks;
 use crate::messages::{Order, Passed, Start};
 use crate::node::Node;
-use crate::process::{PluginHostFactory, Process, Seeds};
+use crate::process::{HELPERS_MAX, PluginHostFactory, Prepared, Process, Seeds};
 use crate::remote::{LogLink, RemoteSnapshots};
 use crate::snapshots::ReadSnapshot;
 use crate::tenant::Tenant;
-use crate::worker::{HELPERS_MAX, Prepared};
 
 /// Parts of a tenant's process that don't come from its node.
 #[derive(Clone)]

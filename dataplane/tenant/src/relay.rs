@@ -28,7 +28,6 @@ use bytes::{BufMut, BytesMut};
 use futures::future::{AbortHandle, abortable};
 use futures::stream::{FuturesUnordered, StreamExt};
 use rustls_pki_types::ServerName;
-use sha2::{Digest, Sha256};
 use tenure_engine::{Message, MessageKind};
 use tenure_resp::{DecodeError, ReplyDecoder, ReplyLimits, Value, Version, encode_request};
 use tenure_types::{Address, ClusterSpec, NodeId, StreamId};
@@ -42,7 +41,7 @@ use tracing::warn;
 pub(crate) use self::acks::{ACK_INTERVAL, APPLIED, collect_acks, has_follower};
 use crate::budget::{Budget, Connected, Share};
 use crate::error_chain;
-use crate::layout::{ClusterLayout, PrivateKey, ReplicaLayout, ShardLayout, limit};
+use crate::layout::{ReplicaLayout, ShardLayout, limit};
 use crate::messages::Reply;
 use crate::pubsub::{Distance, Links, Origin, kind_name};
 use crate::replica::{Incumbent, Replica};
@@ -85,23 +84,6 @@ const READ_BYTES: usize = 64 << 10;
 
 /// Maximum size that a link or a keyspace event adds to the arguments of a request, in bytes.
 const HEAD_BYTES_MAX: usize = 1 << 10;
-
-/// Returns the secret that opens a link to a replica of this stream. Only the nodes of the cluster know all of its parts.
-pub(crate) fn secret(cluster: &ClusterLayout, stream: StreamId) -> Option<[u8; 32]> {
-    let mut hash = Sha256::new_with_prefix("tenure relay");
-    hash.update(stream.to_bits().to_le_bytes());
-    hash.update(cluster.seed.to_le_bytes());
-    // The order of SCAN depends on the seed, so a client could compute the seed.
-    match cluster.tls.as_ref().map(|tls| &tls.key) {
-        Some(PrivateKey::AtNode { relay_secrets, .. }) => return relay_secrets.get(&stream).copied(),
-        Some(PrivateKey::Pem(pem)) => hash.update(pem),
-        None => {
-            let passwords = cluster.users.iter().flat_map(|user| user.passwords.items());
-            passwords.for_each(|password| hash.update(password));
-        }
-    }
-    Some(hash.finalize().into())
-}
 
 /// Keeps links to the other addresses while this one has subscribers. They outlast a succession at either end. Never returns.
 pub(crate) async fn relay(here: &Incumbent) -> Infallible {
@@ -361,7 +343,7 @@ impl Peer {
         };
         Ok(Link {
             socket,
-            secret: secret(&cluster, stream).ok_or(LinkError::Closed)?,
+            secret: cluster.relay_secret(stream).ok_or(LinkError::Closed)?,
             decoder: ReplyDecoder::new(Version::Resp2, limits),
             budget: Rc::clone(budget),
             large: None,

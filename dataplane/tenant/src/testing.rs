@@ -207,10 +207,15 @@ pub fn header(stream: StreamId, forwarded: Option<Forwarded>) -> Vec<u8> {
 
 /// Returns the secret that opens a link to a replica of this stream.
 pub fn relay_secret(cluster: &ClusterLayout, stream: StreamId) -> [u8; 32] {
-    crate::relay::secret(cluster, stream).unwrap()
+    cluster.relay_secret(stream).unwrap()
 }
 
 /// Returns the TLS configuration of a port with this certificate.
 pub fn server_config(certificate: &ServerCertificate) -> Arc<ServerConfig> {
     crate::tls::server_config(certificate, None, &crate::node::Node::new(Arc::new(drop))).unwrap()
+}
+
+/// Returns the cryptography for a client.
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    crate::tls::provider()
 }

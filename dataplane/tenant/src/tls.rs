@@ -91,10 +91,7 @@ pub(crate) fn server_config(
     if let PrivateKey::Pem(_) = shown.key {
         certified.keys_match().map_err(unusable)?;
     }
-    let mut provider = ring::default_provider();
-    // Every client supports one of the others, and a handshake with this group takes twenty times as long.
-    provider.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
-    let (provider, mut verifier) = (Arc::new(provider), WebPkiClientVerifier::no_client_auth());
+    let (provider, mut verifier) = (Arc::new(provider()), WebPkiClientVerifier::no_client_auth());
     if let Some(pem) = authorities_pem {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates(pem)?);
@@ -113,7 +110,7 @@ pub(crate) fn server_config(
 
 /// Creates the TLS configuration for connections to other replicas of a cluster. They must have the same certificate as this one.
 pub(crate) fn peer_config(shown: &ServerCertificate) -> Result<Arc<ClientConfig>, TlsError> {
-    let provider = ring::default_provider();
+    let provider = provider();
     let pinned = Pinned {
         chain: certificates(&shown.certificate_pem)?,
         algorithms: provider.signature_verification_algorithms,
@@ -182,6 +179,14 @@ fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         return Err(wrong(pem::Error::NoItemsFound));
     }
     Ok(certificates)
+}
+
+#[expect(deprecated, reason = "as in tenure-identity")]
+pub(crate) fn provider() -> rustls::crypto::CryptoProvider {
+    let mut provider = ring::default_provider();
+    // Every client supports one of the others, and a handshake with this group takes twenty times as long.
+    provider.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+    provider
 }
 
 fn signing_key(pem: &str) -> Result<Arc<dyn SigningKey>, TlsError> {

@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
 use rustls::ServerConfig;
 use tenure_ownership::Standing;
 use tenure_types::{StreamId, TenantId};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::LocalSet;
 use tracing::error;
@@ -45,9 +45,6 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Stack size of a worker. A guest may use 512 KiB of it, in addition to its callers.
 const STACK_BYTES: usize = 4 << 20;
-
-/// Maximum number of threads on which a worker loads snapshots, moves keys between shards, and begins handshakes.
-pub(crate) const HELPERS_MAX: usize = 32;
 
 /// State that the workers of a tenant share.
 pub(crate) struct Shared {
@@ -174,34 +171,6 @@ struct WorkerParts {
     orders: mpsc::UnboundedReceiver<WorkerOrder>,
 }
 
-/// Runtime of a worker that has not started. Made ahead, because a process in its sandbox can't make file descriptors.
-pub(crate) struct Prepared {
-    runtime: Mutex<Option<Runtime>>,
-    pulse: Arc<Pulse>,
-    pub(crate) log: Arc<LogLink>,
-}
-
-impl Prepared {
-    pub(crate) fn new(log: Arc<LogLink>) -> io::Result<Arc<Self>> {
-        let pulse = Arc::<Pulse>::default();
-        let runtime = Mutex::new(Some(runtime(&pulse)?));
-        Ok(Arc::new(Self { runtime, pulse, log }))
-    }
-
-    fn take_runtime(&self) -> Option<Runtime> {
-        self.runtime.lock().unwrap_or_else(PoisonError::into_inner).take()
-    }
-}
-
-impl Drop for Prepared {
-    fn drop(&mut self) {
-        // An ordinary drop would panic within another runtime.
-        if let Some(runtime) = self.take_runtime() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
 /// Starts the worker with this number, without replicas. It can run only once, and stops when `stop` is set or closed.
 pub(crate) fn start(shared: &Arc<Shared>, number: usize, stop: watch::Receiver<bool>) -> io::Result<Arc<Worker>> {
     let prepared = Arc::clone(shared.process.workers.get(number).ok_or(io::ErrorKind::NotFound)?);
@@ -217,16 +186,6 @@ pub(crate) fn start(shared: &Arc<Shared>, number: usize, stop: watch::Receiver<b
     let thread = thread::Builder::new().name("worker".to_owned()).stack_size(STACK_BYTES);
     thread.spawn(move || prepared.take_runtime().map(|runtime| work(parts, runtime)))?;
     Ok(Arc::new(Worker { orders: sender, pulse }))
-}
-
-fn runtime(pulse: &Arc<Pulse>) -> io::Result<Runtime> {
-    let (parks, wakes) = (Arc::clone(pulse), Arc::clone(pulse));
-    Builder::new_current_thread()
-        .enable_all()
-        .max_blocking_threads(HELPERS_MAX)
-        .on_thread_park(move || parks.set_awake(false))
-        .on_thread_unpark(move || wakes.set_awake(true))
-        .build()
 }
 
 fn work(mut parts: WorkerParts, runtime: Runtime) {

@@ -41,7 +41,7 @@ impl ManualClock {
     pub fn advance(&self, by: Duration) {
         // Atomic, because several threads may advance the clock at the same time.
         let moved = |nanos| Some(BootTime::from_nanos(nanos).saturating_add(by).as_nanos());
-        let _ = self.boot_nanos.fetch_update(Ordering::SeqCst, Ordering::SeqCst, moved);
+        let _ = self.boot_nanos.try_update(Ordering::SeqCst, Ordering::SeqCst, moved);
     }
 }
 

@@ -452,8 +452,8 @@ fn header() -> [u8; HEADER_BYTES] {
 fn footer(blocks: u32, checksums: u32) -> [u8; FOOTER_BYTES] {
     let mut footer = [0; FOOTER_BYTES];
     let checksum = crc32c::crc32c_append(checksums, &blocks.to_le_bytes());
-    for (field, number) in footer.chunks_exact_mut(4).zip([FOOTER_MARK, blocks, checksum]) {
-        field.copy_from_slice(&number.to_le_bytes());
+    for (field, number) in footer.as_chunks_mut().0.iter_mut().zip([FOOTER_MARK, blocks, checksum]) {
+        *field = number.to_le_bytes();
     }
     footer
 }

@@ -65,7 +65,7 @@ async fn main() -> ExitCode {
 
 async fn run(command: Command) -> Result<()> {
     // An error means that one is installed already.
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(tenure_identity::crypto_provider().install_default());
     let client = Client::try_default().await;
     let client =
         client.context("there is no Kubernetes: run this in a pod with a service account, or set KUBECONFIG")?;

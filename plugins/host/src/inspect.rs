@@ -133,7 +133,7 @@ fn shown(name: &str) -> String {
 
 fn check_body(body: &FunctionBody<'_>) -> Result<(), Unfit> {
     let range = body.range();
-    let bytes = u64::try_from(range.end.saturating_sub(range.start)).unwrap_or(u64::MAX);
+    let bytes = range.end.saturating_sub(range.start);
     at_most("bytes in one function", bytes, FUNCTION_BYTES_MAX)?;
     let mut locals = 0_u64;
     for group in body.get_locals_reader().map_err(invalid)? {

@@ -74,10 +74,9 @@ fn with_sections(wasm: &[u8], mut replace: impl FnMut(&Payload<'_>) -> Option<Ve
             payload.as_section().map(|(_, range)| range)
         };
         let Some(range) = range else { continue };
+        let next = usize::try_from(range.end).unwrap_or(usize::MAX);
         // The header of a section is between the end of the previous one and its content.
-        let own = wasm
-            .get(std::mem::replace(&mut end, range.end)..range.end)
-            .unwrap_or_default();
+        let own = wasm.get(std::mem::replace(&mut end, next)..next).unwrap_or_default();
         module.extend_from_slice(replace(&payload).as_deref().unwrap_or(own));
     }
     Ok(module)

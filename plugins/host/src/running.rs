@@ -8,7 +8,7 @@ use tenure_plugin_abi::{
     LogLevel, Manifest, ROUND_BYTES, read_answers, write_round,
 };
 use tenure_types::{EvictionRound, PolicyKind};
-use wasmtime::{InstancePre, PoolConcurrencyLimitError, Store, StoreContextMut, Trap, TypedFunc, UpdateDeadline};
+use wasmtime::{InstancePre, PoolConcurrencyLimitError, Store, StoreHookState, Trap, TypedFunc, UpdateDeadline};
 
 use crate::guest::Guest;
 use crate::ticker::Ticker;
@@ -182,7 +182,7 @@ fn round_memory(store: &mut Store<Guest>, at: usize) -> Result<&mut [u8; ROUND_B
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "as the store calls it")]
-fn check_clock(mut store: StoreContextMut<'_, Guest>) -> wasmtime::Result<UpdateDeadline> {
+fn check_clock(mut store: StoreHookState<'_, Guest>) -> wasmtime::Result<UpdateDeadline> {
     store.data_mut().clock.check()?;
     Ok(UpdateDeadline::Continue(TICKS))
 }

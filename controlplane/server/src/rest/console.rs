@@ -18,6 +18,7 @@ use super::gate::{BODY_TIME_MAX, read_body, source_of};
 use super::serve::IsPlain;
 use crate::service::sign_in::{SESSION_LIFETIME, Session};
 use crate::service::{ApiError, Body, Code, Shape, body};
+use crate::show::hex;
 
 /// Header with the second secret of a session.
 const SESSION_HEADER: &str = "x-tenure-session";
@@ -31,7 +32,7 @@ static ETAG: LazyLock<String> = LazyLock::new(|| {
     let hash = FILES
         .iter()
         .fold(Sha256::new(), |hash, file| hash.chain_update(file.text));
-    format!("\"{:x}\"", hash.finalize())
+    format!("\"{}\"", hex(&hash.finalize().into()))
 });
 
 pub(super) fn routes() -> Router<Rest> {
@@ -114,5 +115,5 @@ fn set_cookie(parts: &Parts, session: &Session, seconds: u64) -> [(header::Heade
 
 /// Each session has its own name, because all control planes on a host share their cookies.
 fn cookie_name(header: &str) -> String {
-    format!("tenure-{:.8x}", Sha256::digest(header))
+    format!("tenure-{:.8}", hex(&Sha256::digest(header).into()))
 }

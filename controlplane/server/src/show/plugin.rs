@@ -102,7 +102,7 @@ fn problem(view: &View, cluster: &Cluster, attachment: &Attachment, node: NodeId
     }
 }
 
-fn hex(sha256: &[u8; 32]) -> String {
+pub(crate) fn hex(sha256: &[u8; 32]) -> String {
     sha256.iter().fold(String::with_capacity(64), |mut hex, byte| {
         // Writing to a string cannot fail.
         let _ = write!(hex, "{byte:02x}");

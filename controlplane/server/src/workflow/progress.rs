@@ -32,7 +32,7 @@ impl Progress {
                 Self::At(name, _) if number < number_of(*name) => (StepState::Done, None),
                 Self::At(name, detail) if number == number_of(*name) => (StepState::Running, Some(detail)),
                 Self::At(..) => (StepState::Pending, None),
-                Self::Done(detail) => (StepState::Done, Some(detail).filter(|_| number == last)),
+                Self::Done(detail) => (StepState::Done, (number == last).then_some(detail)),
                 Self::Failed(error) if Some(number) == current => (StepState::Failed, Some(&error.detail)),
                 Self::Failed(_) => (step.state, None),
             };

@@ -371,7 +371,7 @@ fn some_change<'a>(tag: u8, bytes: &'a [u8], number: u64, all: Vec<&'a [u8]>) ->
         0 => Change::String(StringChange::Append { suffix: bytes }),
         1 => Change::String(StringChange::SetRange { offset: number, bytes }),
         2 => Change::Hash(HashChange::Set {
-            pairs: all.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect(),
+            pairs: all.as_chunks().0.iter().map(|&[field, value]| (field, value)).collect(),
         }),
         3 => Change::Hash(HashChange::Remove { fields: all }),
         4 => Change::SortedSet(SortedSetChange::Add {

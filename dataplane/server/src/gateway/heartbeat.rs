@@ -108,7 +108,7 @@ impl Heartbeat {
                     .map_or(0, |missed| missed.saturating_add(1)),
             )
         };
-        let missed = self.missed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let missed = self.missed.try_update(Ordering::Relaxed, Ordering::Relaxed, next);
         let missed_max = if location.is_released() {
             MISSED_ASLEEP_MAX
         } else {

@@ -2,7 +2,6 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use rustls::crypto::ring;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use tenure_log::{Create, Fence, Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_tenant::forwarded::{ACCEPTED, ALIVE, ForwarderId, MOVING, STOPPING, read_header};
@@ -418,7 +417,7 @@ async fn clients_that_wait_for_a_primary_take_turns_until_one_reaches_it() {
 }
 
 fn client_hello() -> Vec<u8> {
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(tenure_tenant::testing::crypto_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(RootCertStore::empty())

@@ -172,7 +172,7 @@ impl Link {
 
     /// Offers a client to a replica. Returns the way for its socket, or `None` if it is refused. Waits while the replica is busy.
     pub(crate) async fn offer(&self, offer: Offer) -> Option<Reply<Handed>> {
-        let (accepted, answer) = Some(reply()).filter(|_| !self.orders.is_congested())?;
+        let (accepted, answer) = (!self.orders.is_congested()).then(reply)?;
         self.inbox.note_offer();
         self.orders.send(Order::Offer(offer, accepted));
         answer.await

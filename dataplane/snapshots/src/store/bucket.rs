@@ -47,6 +47,7 @@ impl std::fmt::Debug for Bucket {
 impl Bucket {
     pub(crate) fn open(&self) -> Result<Arc<dyn ObjectStore>, object_store::Error> {
         // The client needs the cryptography provider of the process, and panics without one. An error means that one is installed already.
+        #[expect(deprecated, reason = "as in tenure-identity")]
         drop(rustls::crypto::ring::default_provider().install_default());
         let repeated = RetryConfig {
             backoff: BackoffConfig::default(),

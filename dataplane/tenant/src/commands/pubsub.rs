@@ -10,7 +10,7 @@ use super::container::help;
 use crate::client::Push;
 use crate::frontend::{Awaited, Offset};
 use crate::pubsub::{Subscriber, Topic, kind_name};
-use crate::relay::{ACK_INTERVAL, APPLIED, CONFIRMATION, IN_USE, PROBE, SAME_SHARD, secret};
+use crate::relay::{ACK_INTERVAL, APPLIED, CONFIRMATION, IN_USE, PROBE, SAME_SHARD};
 use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const PUBSUB: SessionCommand = SessionCommand::container(
@@ -112,12 +112,11 @@ pub(super) const RELAY: SessionCommand = SessionCommand::new(RELAY_SPEC, |call| 
     let (cluster, own) = (call.replica.topology().layout(), call.replica.stream());
     // The other node can't know whether a successor has taken the address. An offset is valid for only one stream.
     let partner = cluster.partner_of(own, call.replica.config.node);
-    let mut streams = partner.filter(|_| &call.args[3] != APPLIED).into_iter().chain([own]);
+    let streams = partner.filter(|_| &call.args[3] != APPLIED).into_iter().chain([own]);
     // An open link asks for other messages with the secret of its start.
     let is_open = call.session.subscriptions(Topic::Relay) > 0 && &call.args[3] != APPLIED;
-    if !is_open
-        && !streams.any(|stream| secret(&cluster, stream).is_some_and(|secret| call.args[2].ct_eq(&secret).into()))
-    {
+    let is_given = |secret: [u8; 32]| call.args[2].ct_eq(&secret).into();
+    if !is_open && !streams.filter_map(|stream| cluster.relay_secret(stream)).any(is_given) {
         return Err(SessionError::WrongRelaySecret);
     }
     if &call.args[3] == IN_USE {

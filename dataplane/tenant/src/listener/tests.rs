@@ -43,7 +43,7 @@ async fn with_tls_for(cluster: ClusterLayout) -> (Served, TlsConnector) {
     let config = crate::testing::server_config(&shown);
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crate::tls::provider());
     let client = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -102,7 +102,11 @@ impl Replica {
         })?;
         // Whoever writes values must not be able to guess the mark. The seed is secret.
         let unique = [self.cluster().seed, client.id, turn.now().as_nanos()].map(u64::to_le_bytes);
-        let mut mark = format!("{:x}", Sha256::digest(unique.as_flattened()));
+        let mut mark = String::from_iter(
+            Sha256::digest(unique.as_flattened())
+                .iter()
+                .map(|byte| format!("{byte:02x}")),
+        );
         mark.truncate(MARK_BYTES);
         *self.exports.running.borrow_mut() = Some(Running {
             client: Rc::clone(client),

@@ -468,7 +468,7 @@ pub(crate) fn process() -> Process {
             clients_memory_bytes_max: 1 << 30,
             engine_version: ENGINE_VERSION,
         },
-        workers: vec![crate::worker::Prepared::new(Arc::new(log)).unwrap()],
+        workers: vec![crate::process::Prepared::new(Arc::new(log)).unwrap()],
         clock: Clocks::new(clock),
         snapshots: None,
         compiler: compiler(),

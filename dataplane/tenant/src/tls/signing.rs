@@ -12,7 +12,6 @@ use super::signing_key;
 use crate::layout::{ClusterLayout, PrivateKey, ServerCertificate};
 use crate::messages::{Handshake, Notice, reply};
 use crate::node::Node;
-use crate::relay;
 use crate::sockets::HANDSHAKE_TIMEOUT;
 
 /// Schemes that keys can have, the best one of each kind first.
@@ -60,7 +59,7 @@ pub fn without_key(layout: &Arc<ClusterLayout>, key: Option<&ClusterKey>) -> Arc
         let streams = layout.all_shards().map(|shard| shard.stream);
         shown.key = PrivateKey::AtNode {
             schemes: SCHEMES.into_iter().filter(has).map(u16::from).collect(),
-            relay_secrets: (streams.filter_map(|stream| Some((stream, relay::secret(layout, stream)?)))).collect(),
+            relay_secrets: (streams.filter_map(|stream| Some((stream, layout.relay_secret(stream)?)))).collect(),
         };
     }
     given

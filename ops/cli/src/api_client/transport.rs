@@ -58,7 +58,7 @@ impl Transport {
     /// Creates a client. Opens no connection yet.
     pub(super) fn new(target: &Target, connect: Duration) -> Result<Self, Failure> {
         let tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .unversioned_rustls_crypto_provider(Arc::new(tenure_identity::crypto_provider()))
             .root_certs(RootCerts::Specific(Arc::new(authorities(target)?)))
             .build();
         let config = Agent::config_builder()

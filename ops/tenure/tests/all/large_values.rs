@@ -34,7 +34,7 @@ const SMALL_LOG_BYTES: u64 = 64 << 20;
 /// Returns a value without repetitions.
 fn value(seed: u64) -> Vec<u8> {
     let mut value = vec![0; usize::try_from(VALUE_BYTES).unwrap()];
-    for (word, number) in value.chunks_exact_mut(8).zip(seed..) {
+    for (word, number) in value.as_chunks_mut::<8>().0.iter_mut().zip(seed..) {
         word.copy_from_slice(&number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes());
     }
     value

@@ -41,7 +41,7 @@ impl Scraper {
             PemItem::PrivateKey(_) | _ => None,
         });
         let tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .unversioned_rustls_crypto_provider(Arc::new(tenure_identity::crypto_provider()))
             .root_certs(RootCerts::Specific(Arc::new(trusted.collect())))
             .build();
         let urls = contract["metrics"].as_array().unwrap().iter();

@@ -72,7 +72,7 @@ impl Endpoint {
         if let Some(authority) = &self.authority {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(CertificateDer::pem_file_iter(authority)?.flatten());
-            let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            let config = ClientConfig::builder_with_provider(Arc::new(tenure_identity::crypto_provider()))
                 .with_safe_default_protocol_versions()?
                 .with_root_certificates(roots)
                 .with_no_client_auth();

@@ -320,8 +320,11 @@ impl Config {
         let seconds = |set: Option<NonZeroU64>, default| set.map_or(default, |set| Duration::from_secs(set.get()));
         let limits = &self.limits;
         let machine = hostname();
-        let shared =
-            || Some(format!("control-{machine}-{}", self.listen_api.port())).filter(|_| self.database.is_some());
+        let shared = || {
+            self.database
+                .is_some()
+                .then(|| format!("control-{machine}-{}", self.listen_api.port()))
+        };
         let listens = Some(self.listen_nodes.ip()).filter(|ip| ip.is_ipv4() && !ip.is_unspecified());
         let mut new_tenants = default.new_tenants;
         for (quota, value) in self

@@ -43,7 +43,7 @@ pub(super) async fn follow_settings(
                 Ok(new) => {
                     info!(store = %location, "using the object store");
                     store.send_modify(|store| *store = new.clone().counted_with(store));
-                    return watch_store(&new, location, process).await;
+                    watch_store(&new, location, process).await
                 }
                 Err(failure) => process.set_store(Some(StoreSeen::Failed(failure.message()))),
             }

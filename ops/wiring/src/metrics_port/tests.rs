@@ -152,7 +152,7 @@ async fn it_has_the_certificate_of_the_process_and_can_be_closed() {
                 })
                 .collect();
             let tls = TlsConfig::builder()
-                .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+                .unversioned_rustls_crypto_provider(Arc::new(tenure_identity::crypto_provider()))
                 .root_certs(RootCerts::Specific(Arc::new(trusted)))
                 .build();
             let agent: ureq::Agent = ureq::Agent::config_builder()

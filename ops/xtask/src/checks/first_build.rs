@@ -8,7 +8,7 @@ use crate::repo::Repo;
 use crate::tree::Tree;
 
 /// Number of packages that `cargo run --release` compiles. Lower it when you remove some.
-const PACKAGES_MAX: usize = 414;
+const PACKAGES_MAX: usize = 423;
 
 /// Features that only tests may enable: tokio's, and our own.
 const TEST_FEATURES: [&str; 4] = ["test-util", "contract", "faults", "testing"];

@@ -790,8 +790,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "lingering-close",
         file: "api/lobby/src/linger.rs",
-        text: "self.closer.close(&self.socket);",
-        without: "",
+        text: "let _ = socket.into_std().and_then(|socket| self.closer.linger(socket));",
+        without: "drop((socket, &self.closer));",
         target: "--package tenure-tenant --lib",
         test: "connection::tests::departure::clients_behind_a_stopping_node_are_closed_between_requests_and_lose_no_reply",
     },

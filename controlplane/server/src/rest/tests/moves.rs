@@ -475,8 +475,8 @@ async fn any_mix_of_requests_and_faults_ends_with_whole_shards_and_balanced_node
                     .await,
             ),
             10 => drop(fleet.post(&format!("{cluster}/shards/0001/failover"), &json!({})).await),
-            11 => fleet.dead = Some(node).filter(|_| random.random()).into_iter().collect(),
-            12 => fleet.slow = Some(node).filter(|_| random.random()).into_iter().collect(),
+            11 => fleet.dead = random.random::<bool>().then_some(node).into_iter().collect(),
+            12 => fleet.slow = random.random::<bool>().then_some(node).into_iter().collect(),
             13 => fleet.restart_control(),
             14 => cancel_all(&fleet).await,
             _ => {}

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rcgen::{CertifiedKey, generate_simple_self_signed};
-use rustls::crypto::ring::default_provider;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
 use serde_json::json;
@@ -86,7 +85,7 @@ async fn ended(server: JoinHandle<Result<(), RestError>>) {
 }
 
 fn server_config(certificate: &CertificateDer<'static>, key: PrivateKeyDer<'static>) -> Arc<ServerConfig> {
-    let builder = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+    let builder = ServerConfig::builder_with_provider(Arc::new(tenure_identity::crypto_provider()));
     let builder = builder
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -97,7 +96,7 @@ fn server_config(certificate: &CertificateDer<'static>, key: PrivateKeyDer<'stat
 fn connector(certificate: &CertificateDer<'static>) -> TlsConnector {
     let mut roots = RootCertStore::empty();
     roots.add(certificate.clone()).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(tenure_identity::crypto_provider()));
     let builder = builder.with_safe_default_protocol_versions().unwrap();
     TlsConnector::from(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
 }

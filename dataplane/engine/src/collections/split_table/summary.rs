@@ -89,7 +89,7 @@ impl Summary {
     }
 
     pub(super) fn earliest(&self) -> Option<WallTime> {
-        Some(self.earliest).filter(|_| self.has_expiries())
+        self.has_expiries().then_some(self.earliest)
     }
 
     /// Whether an item or one of its parts may be expired.

@@ -47,7 +47,7 @@ impl Child for Nobody {
     }
 
     fn end(&self) -> io::Result<Option<ExitStatus>> {
-        let lives = (self.0).fetch_update(Ordering::SeqCst, Ordering::SeqCst, |lives| lives.checked_sub(1));
+        let lives = (self.0).try_update(Ordering::SeqCst, Ordering::SeqCst, |lives| lives.checked_sub(1));
         Ok(lives.is_err().then(ExitStatus::default))
     }
 }

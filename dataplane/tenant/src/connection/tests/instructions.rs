@@ -13,10 +13,10 @@ use tokio::task::LocalSet;
 use crate::testing::{Peer, cluster, request, serve};
 
 /// Instructions for one request of each load. Record new counts after a change that is worth its cost, and after a gain.
-const RECORDED: [(&str, u64); 3] = [("GET", 22_800), ("SET", 32_000), ("EVALSHA", 86_800)];
+const RECORDED: [(&str, u64); 3] = [("GET", 22_300), ("SET", 31_200), ("EVALSHA", 85_000)];
 
 /// Build to which the counts belong.
-const RECORDED_WITH: &str = "rustc 1.95.0 x86_64 debug";
+const RECORDED_WITH: &str = "rustc 1.100.1 x86_64 debug";
 
 /// Difference from a recorded count at which the test fails, in percent.
 const TOLERANCE: u64 = 5;
@@ -72,7 +72,7 @@ fn count() -> Vec<u64> {
     let folder = tempfile::tempdir().unwrap();
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--callgrind-out-file=counts"])
-        .args(["--collect-atstart=no", "--toggle-collect=*::instructions::counted"])
+        .args(["--collect-atstart=no", "--toggle-collect=*::instructions::counted*"])
         .arg("--dump-after=*::instructions::end_round")
         .arg(env::current_exe().unwrap())
         .arg("connection::tests::instructions::")

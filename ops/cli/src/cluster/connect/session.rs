@@ -167,7 +167,7 @@ impl Session {
             is_read = self.print(&connection.receive().or_hint("connect again")?, false)?;
         }
         // Drops the connection after `RESET` (logged out), `QUIT` (closed) and a subscription.
-        self.connection = Some(connection).filter(|_| is_error || !(is_in(&["RESET", "QUIT"]) || is_in(&ENDLESS)));
+        self.connection = (is_error || !(is_in(&["RESET", "QUIT"]) || is_in(&ENDLESS))).then_some(connection);
         if is_error && self.options.fails_on_error {
             Err(Failure::silent(Exit::Failed))
         } else {

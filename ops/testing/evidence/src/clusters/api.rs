@@ -42,7 +42,7 @@ impl Api {
             Some(Certificate::to_owned(&certificate))
         });
         let tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .unversioned_rustls_crypto_provider(Arc::new(tenure_identity::crypto_provider()))
             .root_certs(RootCerts::from(roots));
         let config = Agent::config_builder()
             .tls_config(tls.build())

@@ -69,7 +69,7 @@ fn seeds() -> Vec<Vec<u8>> {
     };
     let mut seeds = vec![header(Some(forwarded)).encode(), header(None).encode()];
     for version in [&TLS12, &TLS13] {
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(Arc::new(tenure_identity::crypto_provider()));
         let builder = builder.with_protocol_versions(&[version]).unwrap();
         let mut config = builder
             .with_root_certificates(RootCertStore::empty())
