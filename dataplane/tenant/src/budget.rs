@@ -165,7 +165,7 @@ pub(crate) struct Budget {
     pub(crate) uncommitted_bytes: Share,
     pub(crate) excess_bytes: Share,
     pub(crate) quotas: Arc<TenantQuotas>,
-    /// Permits to answer a ClientHello.
+    /// Permits to run a step of a handshake.
     pub(crate) handshakes: Arc<Semaphore>,
     /// Permits to load a snapshot.
     pub(crate) loads: Semaphore,

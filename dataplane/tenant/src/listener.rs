@@ -17,18 +17,20 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{self, Poll, Wake};
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use rustls::ServerConfig;
-use rustls::server::Acceptor;
 use rustls_pki_types::CertificateDer;
 use tenure_lobby::{Closer, Lingering, Replayed, Seat};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::{JoinError, JoinSet, spawn_blocking};
 use tokio::time::timeout;
-use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{debug, error};
 
@@ -131,6 +133,16 @@ async fn refuse(mut stream: impl AsyncWrite + Unpin, arrival: Arrival, error: St
         stream.shutdown().await
     };
     arrival.seat.unless_evicted(timeout(REFUSAL_TIMEOUT, sending)).await;
+}
+
+/// Waker of a handshake that waits for its client.
+#[derive(Default)]
+struct Woken(Notify);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
 }
 
 /// Tasks of a listener. `None` as a result: the connection has ended.
@@ -330,6 +342,30 @@ impl Listener {
         Some(())
     }
 
+    /// Runs a handshake on helper threads, because it blocks until the node has signed. It holds none while it waits for the client.
+    async fn on_helpers<T: Send + 'static>(&self, mut handshake: BoxFuture<'static, T>) -> Result<T, JoinError> {
+        let (permits, woken) = (
+            Arc::clone(&self.replica.get().services.budget.handshakes),
+            Arc::<Woken>::default(),
+        );
+        loop {
+            let (permit, waker) = (Arc::clone(&permits).acquire_owned().await, Arc::clone(&woken).into());
+            let step = move || {
+                let poll = || handshake.poll_unpin(&mut task::Context::from_waker(&waker));
+                let (polled, _permit) = (with_processor_time(poll), permit);
+                (polled, handshake)
+            };
+            let ((polled, took), rest) = spawn_blocking(step).await?;
+            let nanos = u64::try_from(took.as_nanos()).unwrap_or(0);
+            self.replica.get().services.meter.stranger_nanos.add(nanos);
+            if let Poll::Ready(done) = polled {
+                return Ok(done);
+            }
+            handshake = rest;
+            woken.0.notified().await;
+        }
+    }
+
     async fn handshake(
         &self,
         config: Arc<ServerConfig>,
@@ -337,20 +373,9 @@ impl Listener {
         arrival: &mut Arrival,
     ) -> Option<TlsStream<Socket>> {
         let (address, local_address) = (arrival.address, arrival.local_address);
+        let handshake = TlsAcceptor::from(Arc::clone(&config)).accept(socket).boxed();
         let accepting = async {
-            let (hello, used) = (
-                LazyConfigAcceptor::new(Acceptor::default(), socket).await?,
-                Arc::clone(&config),
-            );
-            // The answer waits for the node's signature, and requests must not. Only one after a second ClientHello does so on this thread.
-            let permit = Arc::clone(&self.replica.get().services.budget.handshakes)
-                .acquire_owned()
-                .await;
-            let answer = move || (with_processor_time(|| hello.into_stream(used)), permit);
-            let ((answering, took), _) = spawn_blocking(answer).await?;
-            let nanos = u64::try_from(took.as_nanos()).unwrap_or(0);
-            self.replica.get().services.meter.stranger_nanos.add(nanos);
-            let stream = answering.await?;
+            let stream = self.on_helpers(handshake).await??;
             let session = stream.get_ref().1;
             arrival.server_name = session.server_name().map(str::to_owned);
             arrival.certificate = session.peer_certificates().and_then(<[_]>::first).cloned();

@@ -15,8 +15,11 @@ use super::HANDSHAKE_TIMEOUT;
 use crate::budget::Pools;
 use crate::client::{End, LOGIN_BYTES_MAX, LOGIN_TIMEOUT};
 use crate::forwarded::{ACCEPTED, Forwarded, PeerKey};
-use crate::layout::{ClusterLayout, ServerCertificate, limit};
+use crate::layout::{ClusterLayout, PrivateKey, ServerCertificate, limit};
+use crate::messages::Notice;
+use crate::node::Node;
 use crate::testing::{Peer, Served, cluster, cluster_with, header, request, serve, serve_peer, serve_with, until};
+use crate::tls::{ClusterKey, config_of, without_key};
 use crate::worker::sweep_replica;
 
 const NO_AUTH: &str = "-NOAUTH Authentication required.\r\n";
@@ -38,7 +41,7 @@ async fn with_tls_for(cluster: ClusterLayout) -> (Served, TlsConnector) {
     let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
     let shown = ServerCertificate {
         certificate_pem: made.cert.pem(),
-        key: crate::layout::PrivateKey::Pem(made.signing_key.serialize_pem()),
+        key: PrivateKey::Pem(made.signing_key.serialize_pem()),
     };
     let config = crate::testing::server_config(&shown);
     let mut roots = RootCertStore::empty();
@@ -120,6 +123,34 @@ async fn tls_sessions_are_resumed() {
         peer.ask("GET a", "$-1\r\n").await;
         assert_eq!(peer.0.get_ref().1.handshake_kind(), Some(expected));
     }
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_handshake_that_waits_for_the_node_delays_no_request_even_after_a_second_hello() {
+    let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
+    let (certificate_pem, key) = (made.cert.pem(), PrivateKey::Pem(made.signing_key.serialize_pem()));
+    let mut layout = cluster();
+    let key = ClusterKey::of(layout.tls.insert(ServerCertificate { certificate_pem, key })).unwrap();
+    let (sender, mut notices) = tokio::sync::mpsc::unbounded_channel();
+    let node = Node::new(Arc::new(move |notice| drop(sender.send(notice))));
+    let config = config_of(&without_key(&Arc::new(layout), Some(&key)), &node).unwrap();
+    let served = serve_with(cluster(), config).await;
+
+    let (mut provider, mut roots) = (crate::tls::provider(), RootCertStore::empty());
+    provider.kx_groups.insert(0, rustls::crypto::ring::kx_group::SECP384R1);
+    roots.add(made.cert.der().clone()).unwrap();
+    let client = ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();
+    let connector = Arc::new(client.unwrap().with_root_certificates(roots).with_no_client_auth()).into();
+    let signing = async {
+        let Some(Notice::Sign(handshake, reply)) = notices.recv().await else {
+            panic!("no signature is requested");
+        };
+        Peer(served.spawn_in_memory()).ask("PING", "+PONG\r\n").await;
+        reply.send(key.sign(&handshake).unwrap());
+    };
+    let (peer, ()) = tokio::join!(connect(&served, &connector), signing);
+    let kind = peer.0.get_ref().1.handshake_kind();
+    assert_eq!(kind, Some(rustls::HandshakeKind::FullWithHelloRetryRequest));
 }
 
 #[tokio::test(flavor = "local")]
