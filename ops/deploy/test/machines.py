@@ -76,6 +76,7 @@ class Machine:
             ip link set {self.name} up && mkdir -p {cgroup} && echo $$ >{cgroup}/cgroup.procs
             exec systemd-nspawn --boot --directory {self.root} --machine {self.name} --register no --keep-unit --console pipe \\
                 --network-namespace-path /run/netns/{self.name} --bind-ro {DIST}:/dist --bind {WORK}/share:/share \\
+                --system-call-filter 'landlock_create_ruleset landlock_add_rule landlock_restrict_self' \\
                 --capability CAP_NET_ADMIN --resolv-conf off --link-journal no </dev/null >>{self.folder}/console.log 2>&1
         """
         self.nspawn = subprocess.Popen(["bash", "-ec", line])

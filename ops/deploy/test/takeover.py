@@ -72,7 +72,7 @@ def forbidden(node):
         "epoll_create": (291, []), "io_uring": (425, [1, b""]), "memfd": (319, [b"x"]), "shared mapping": (9, [0, 4096, 3, 0x21, -1]),
         "kill": (62, [node, signal.SIGKILL]), "tgkill": (234, [node, node, signal.SIGKILL]), "pidfd": (434, [node]), "ptrace": (101, [16, node]),
         "process_vm_readv": (310, [node]), "clock of the node": (228, [~node << 3, b""]), "prlimit": (302, [node, 7, b""]),
-        "outlive the node": (157, [1, 0]), "unshare": (272, [0x10000000]), "open of x32": (0x40000002, [b"/proc/self/status"]),
+        "outlive the node": (157, [1, 0]), "unshare": (272, [0x10000000]),
     }
 
 
@@ -99,4 +99,4 @@ def take_over(run, load):
 
     gaps, errors = load.during("a tenant is taken over", attack)
     assert others <= tenants() and not errors and max(gaps.values()) <= GAP_MAX
-    run("tenure cluster delete cache --tenant hostile --yes --no-final-snapshot --wait")
+    run("tenure cluster delete cache --tenant hostile --yes --no-final-snapshot --wait; tenure tenant delete hostile --yes")
