@@ -119,6 +119,8 @@ fn config(options: Options) -> Config {
         .wasm_multi_memory(false)
         .wasm_memory64(false)
         .wasm_relaxed_simd(false)
+        // Nodes of 0.1.0 could not run such a module.
+        .wasm_wide_arithmetic(false)
         .allocation_strategy(InstanceAllocationStrategy::Pooling(pool(options)));
     config
 }
