@@ -12,8 +12,7 @@ pub(super) fn run(repo: &Repo) -> Result<Outcome> {
     let mut findings = Vec::new();
     for member in workspace::members(repo)? {
         let manifest = member.manifest();
-        // It has no code, and turns off a lint of cargo.
-        if member.package != "tenure-features" && !uses_workspace_lints(&repo.read(&manifest)?) {
+        if !uses_workspace_lints(&repo.read(&manifest)?) {
             findings.push(Finding {
                 at: manifest,
                 problem: format!("{} does not use the lints of the workspace", member.package),
