@@ -81,14 +81,16 @@ pub struct NodeCertificate {
     pub revoked_at: Option<String>,
 }
 
-/// Purpose of a certificate authority: for nodes or for clients.
+/// Purpose of a certificate authority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Purpose {
     /// The processes of the platform, among themselves.
     Nodes,
-    /// Everybody else: applications, users of the API, and Prometheus.
+    /// Applications.
     Clients,
+    /// Users of the API, and Prometheus.
+    Api,
 }
 
 /// State of a certificate authority.
@@ -106,7 +108,7 @@ pub enum AuthorityState {
 /// A trusted certificate authority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Authority {
-    /// Whether it is for nodes or for clients.
+    /// Those who trust it.
     pub purpose: Purpose,
     /// Current state.
     pub state: AuthorityState,
@@ -123,6 +125,18 @@ pub struct Authorities {
     pub items: Vec<Authority>,
     /// Certificates that users of the API and Prometheus have to trust, in PEM format.
     pub ca_pem: String,
+    /// Certificates that applications have to trust, in PEM format. Absent before 0.2, where they are those of `ca_pem`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clients_ca_pem: Option<String>,
+}
+
+/// Request body of `POST /v1/admin/authorities/prepare`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PrepareAuthority {
+    /// Authority that will be replaced. Default `clients`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub purpose: Option<Purpose>,
 }
 
 /// Request body of `POST /v1/admin/authorities/rotate`.

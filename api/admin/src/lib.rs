@@ -42,7 +42,7 @@ pub use commands::{Replies, RunCommands, Word};
 pub use discovery::ScrapeTarget;
 pub use identity::{
     Authorities, Authority, AuthorityState, CreateJoinToken, JoinToken, NewJoinToken, NodeCertificate, NodeRole,
-    Purpose, RotateAuthority,
+    PrepareAuthority, Purpose, RotateAuthority,
 };
 pub use key::{ApiKey, CreateApiKey, NewApiKey, Role, SignInLink, WhoAmI};
 pub use log::{Lease, LogGroup, LogGroups};

@@ -5,6 +5,8 @@
 //!   -----BEGIN CERTIFICATE-----   its own, its public one, then the authorities. Told apart by their contents
 //!   platform 5f1c…
 //!   revoked 9a0e…
+//!   revoked-name data-3
+//!   snapshotters 1 2
 //!   log 2 10.0.0.12:7411
 //!   settings {"host":…}
 //! ```
@@ -13,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-use tenure_types::{Address, NodeId};
+use tenure_types::{Address, NodeId, NodeName};
 
 use crate::certificate::from_hex;
-use crate::{Certificate, Fingerprint, IdentityError};
+use crate::{Certificate, Fingerprint, IdentityError, Name};
 
 /// Certificates of a process, and whom it trusts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,6 +33,11 @@ pub struct Grant {
     pub platform: Fingerprint,
     /// Keys that are refused, whatever certificate they have.
     pub revoked: BTreeSet<Fingerprint>,
+    /// Nodes that are refused, whatever key they have, because the control plane never learned theirs.
+    pub revoked_names: BTreeSet<NodeName>,
+    /// Snapshotters that have shown that they have the platform's object store. `None` admits all: no control plane of 0.2 or later has
+    /// made the grant.
+    pub snapshotters: Option<BTreeSet<NodeId>>,
     /// Addresses that log nodes have announced. They replace those in configurations and in the quorum.
     pub log_addresses: BTreeMap<NodeId, Address>,
     /// Settings of the platform, for data nodes and snapshotters.
@@ -60,6 +67,8 @@ impl Grant {
             platform: authority.fingerprint(),
             authorities: vec![authority],
             revoked: BTreeSet::new(),
+            revoked_names: BTreeSet::new(),
+            snapshotters: None,
             log_addresses: BTreeMap::new(),
             settings: Settings::default(),
             introductions: Vec::new(),
@@ -71,11 +80,26 @@ impl Grant {
         Fingerprint::of(self.to_string().as_bytes())
     }
 
+    /// Whether a process with this name and key is refused.
+    pub fn revokes(&self, name: Name, key: Fingerprint) -> bool {
+        self.revoked.contains(&key) || matches!(name, Name::Node(node) if self.revoked_names.contains(&node))
+    }
+
+    /// Whether a snapshotter may read and trim the streams of shards.
+    pub fn admits_snapshotter(&self, id: NodeId) -> bool {
+        self.snapshotters.as_ref().is_none_or(|admitted| admitted.contains(&id))
+    }
+
     /// Reads a line. Ignores one that is not known: it belongs to a certificate, to a key, or to a newer version.
     fn read(&mut self, words: &[&str]) -> Option<()> {
         match words {
             ["platform", hash] => self.platform = Fingerprint(from_hex(hash)?),
             ["revoked", hash] => drop(self.revoked.insert(Fingerprint(from_hex(hash)?))),
+            ["revoked-name", name] => drop(self.revoked_names.insert(name.parse().ok()?)),
+            ["snapshotters", numbers @ ..] => {
+                let ids = numbers.iter().map(|number| number.parse().ok().map(NodeId::new));
+                self.snapshotters = Some(ids.collect::<Option<_>>()?);
+            }
             ["log", node, address] => drop(
                 self.log_addresses
                     .insert(NodeId::new(node.parse().ok()?), address.parse().ok()?),
@@ -95,6 +119,16 @@ impl fmt::Display for Grant {
             .try_for_each(|certificate| certificate.fmt(f))?;
         writeln!(f, "platform {}", self.platform)?;
         self.revoked.iter().try_for_each(|key| writeln!(f, "revoked {key}"))?;
+        self.revoked_names
+            .iter()
+            .try_for_each(|name| writeln!(f, "revoked-name {name}"))?;
+        if let Some(ids) = &self.snapshotters {
+            writeln!(
+                f,
+                "snapshotters{}",
+                String::from_iter(ids.iter().map(|id| format!(" {}", id.get())))
+            )?;
+        }
         self.log_addresses
             .iter()
             .try_for_each(|(node, address)| writeln!(f, "log {} {address}", node.get()))?;

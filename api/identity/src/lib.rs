@@ -6,7 +6,7 @@
 //! ```text
 //!   JoinToken ─┐                        ┌─ Authority for nodes ───▶ certificate with the node's Name
 //!              ├─▶ enrol ─▶ Grant ◀─────┤
-//!   Key ───────┘              │         └─ Authority for clients ─▶ public certificate with its hosts
+//!   Key ───────┘              │         └─ Authority for the API ─▶ public certificate for its metrics
 //!                             ▼
 //!                        Credentials ─▶ connect, accept ─▶ Secured
 //! ```
@@ -33,7 +33,7 @@ pub use enrolment::{Enrolling, EnrolmentError, enrol};
 pub use error::IdentityError;
 pub use grant::{Grant, Settings};
 pub use key::{Key, PublicKey};
-pub use name::Name;
+pub use name::{METRICS_LOOPBACK, METRICS_NAME, Name};
 pub use secured::Secured;
 pub use supplied::{PublicFace, Supplied};
 pub use tls::{client_config, crypto_provider, server_config};

@@ -57,7 +57,7 @@ impl<S> Secured<S> {
     fn check(&mut self) -> io::Result<()> {
         // Also if the credentials were dropped.
         if self.own.has_changed().unwrap_or(true) {
-            self.is_revoked |= self.own.borrow_and_update().grant.revoked.contains(&self.key);
+            self.is_revoked |= self.own.borrow_and_update().grant.revokes(self.name, self.key);
         }
         match self.is_revoked {
             true => Err(refused("the certificate of the peer was revoked")),

@@ -133,6 +133,8 @@ fn credentials_and_tokens_are_read_back_from_their_text() {
         grant.public_certificate = own.issue_for_hosts(&hosts, &grant.certificate.key, days_ago(0)).ok();
         grant.authorities.push(authority().certificate().clone());
         (grant.platform, grant.revoked) = (Fingerprint([1; 32]), [Fingerprint([2; 32])].into());
+        grant.revoked_names = ["data-3".parse().unwrap()].into();
+        grant.snapshotters = Some([1, 12].map(NodeId::new).into());
         grant.log_addresses = [(NodeId::new(2), "[::1]:7411".parse().unwrap())].into();
     });
     let text = credentials.to_pem();

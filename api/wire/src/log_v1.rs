@@ -553,7 +553,7 @@ pub mod answered {
 /// Reason why the outcome of a call is unknown. Never a refusal.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Unknown {
-    #[prost(oneof = "unknown::Why", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "unknown::Why", tags = "1, 2, 3, 4, 5")]
     pub why: ::core::option::Option<unknown::Why>,
 }
 /// Nested message and enum types in `Unknown`.
@@ -568,6 +568,9 @@ pub mod unknown {
         Discarded(super::Discarded),
         #[prost(message, tag = "4")]
         TimedOut(super::TimedOut),
+        /// Since 0.2.
+        #[prost(message, tag = "5")]
+        Denied(super::Denied),
     }
 }
 /// The group has too many calls in flight.
@@ -583,6 +586,9 @@ pub struct NotLeader {
 /// The leader dropped the call, for example because it lost its leadership.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Discarded {}
+/// The role of the caller does not allow the call. For the Create of a data node: no control plane has created the stream yet.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Denied {}
 /// The call did not complete before its timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TimedOut {

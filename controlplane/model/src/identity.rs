@@ -11,7 +11,7 @@ use crate::{JoinTokenId, Revision, World};
 /// Certificate authority with its private key. Its row is never deleted.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Authority {
-    /// Whether it is for nodes or for clients.
+    /// Those who trust it.
     pub purpose: Purpose,
     /// SHA-256 of the certificate.
     pub sha256: [u8; 32],
@@ -29,14 +29,16 @@ pub struct Authority {
     pub revision: Revision,
 }
 
-/// Purpose of an authority: for nodes or for clients.
+/// Purpose of an authority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Purpose {
     /// The processes of the platform, among themselves.
     Nodes,
-    /// Everybody else: applications, users of the API, and Prometheus.
+    /// Applications. Data nodes have the keys of its certificates, which may name the host of the API.
     Clients,
+    /// Users of the API, and Prometheus. No node has a certificate from it for a host.
+    Api,
 }
 
 /// State of an authority, which goes through them in this order.
@@ -59,6 +61,8 @@ pub struct Identity {
     pub key_sha256: [u8; 32],
     /// Name of the node. Only revoked keys have the same one as another.
     pub name: NodeName,
+    /// Standing in its role.
+    pub admission: Admission,
     /// Address that a log node has announced.
     pub address: Option<Address>,
     /// Expiry of the certificate that the node had last.
@@ -71,6 +75,17 @@ pub struct Identity {
     pub revoked_at: Option<WallTime>,
     /// Revision of the row.
     pub revision: Revision,
+}
+
+/// Standing of a node in its role. A node goes through them in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Admission {
+    /// Snapshotter that can neither read nor trim streams. Ends when it shows that it has the platform's object store.
+    Pending,
+    /// Has the rights of its role.
+    Member,
+    /// Log node that the quorum has removed. Only log nodes still accept its key, to tell it that.
+    Removed,
 }
 
 /// Join token. Only the hash of its secret is stored.
@@ -98,6 +113,7 @@ impl Purpose {
         match self {
             Self::Nodes => "nodes",
             Self::Clients => "clients",
+            Self::Api => "api",
         }
     }
 }
@@ -139,6 +155,21 @@ impl World {
         states
             .into_iter()
             .filter_map(move |state| self.authority(purpose, state))
+    }
+
+    /// Returns the purpose of the authorities that sign for the API. A platform from 0.1.0 uses those for clients until one is prepared.
+    pub fn api_purpose(&self) -> Purpose {
+        self.authority(Purpose::Api, AuthorityState::Active)
+            .map_or(Purpose::Clients, |row| row.purpose)
+    }
+
+    /// Whether the authority that signs for the API has signed for clusters, too.
+    pub fn shares_api_authority(&self) -> bool {
+        let own = self.authority(Purpose::Api, AuthorityState::Active);
+        own.is_none_or(|own| {
+            self.authorities_for(Purpose::Clients)
+                .any(|row| row.sha256 == own.sha256)
+        })
     }
 
     /// Returns a number that grows with each change of an authority.

@@ -49,7 +49,7 @@ pub use gateway::{Gateway, GatewayNode, READER_SUFFIX, SharedPort, free_client_p
 pub use id::{
     ApiKeyId, AuditId, ClusterId, EventId, FailoverId, JoinTokenId, LineId, OperationId, PluginId, ShardId, TenantKey,
 };
-pub use identity::{Authority, AuthorityState, Identity, JoinToken, Purpose};
+pub use identity::{Admission, Authority, AuthorityState, Identity, JoinToken, Purpose};
 pub use name::{Name, NameError};
 pub use node::{
     Loading, Node, NodePolicy, NodeReport, PluginSeen, PluginStanding, PortRange, Refusal, ReplicaSeen, Standing,

@@ -20,13 +20,13 @@ pub(crate) fn completed_certificate(view: &View, cluster: &Cluster) -> Option<Ce
 /// Returns the fingerprint of the operator's certificate, or else that of the authority.
 pub(crate) fn source(view: &View) -> Option<[u8; 32]> {
     let authority = view.authority(Purpose::Clients, AuthorityState::Active);
-    let supplied = view.supplied.as_ref().map(|supplied| supplied.fingerprint.0);
+    let supplied = view.supplied.clients.as_ref().map(|supplied| supplied.fingerprint.0);
     supplied.or(authority.map(|row| row.sha256))
 }
 
 /// Returns the operator's certificate, or else issues one for the [`hosts`] of a cluster.
 pub(crate) fn certificate(view: &View, cluster: &Cluster, source: [u8; 32]) -> Result<Certificate, IdentityError> {
-    let (certificate_pem, key_pem, not_after) = match &view.supplied {
+    let (certificate_pem, key_pem, not_after) = match &view.supplied.clients {
         Some(supplied) => (
             supplied.chain_pem.clone(),
             supplied.key_pem.clone(),

@@ -8,22 +8,24 @@ mod own;
 use std::collections::BTreeSet;
 
 use tenure_control_model::{
-    self as model, AuthorityState, Change, Event, Expect, Identity, Purpose, Revision, World, Write,
+    self as model, Admission, AuthorityState, Change, Event, Expect, Identity, Purpose, Revision, World, Write,
 };
 use tenure_identity::{
-    Authority, Certificate, Fingerprint, Grant, IdentityError, Name, PublicKey, Settings, Supplied, Validity,
+    Authority, Certificate, Fingerprint, Grant, IdentityError, METRICS_LOOPBACK, METRICS_NAME, Name, PublicKey,
+    Settings, Validity,
 };
 use tenure_types::{NodeName, NodeRole, WallTime};
 
 pub(crate) use self::enrolment::{Enrolled, Refusal, decide, visit};
 pub use self::own::OwnIdentity;
+use crate::supplied::SuppliedCertificates;
 use crate::view::View;
 
 /// Process that needs a grant.
 struct Subject<'a> {
     name: Name,
     key: &'a PublicKey,
-    /// IP addresses and DNS names for its public certificate.
+    /// IP addresses and DNS names at which it is reached.
     hosts: &'a BTreeSet<String>,
     /// Certificates that it has.
     certificate: Option<Certificate>,
@@ -33,7 +35,15 @@ struct Subject<'a> {
 /// Returns the grant of a process, with those of its certificates that need no renewal.
 fn grant(world: &World, subject: Subject<'_>, validity: Validity) -> Result<Grant, IdentityError> {
     let Subject { name, key, hosts, .. } = subject;
-    let (for_nodes, for_clients) = (active(world, Purpose::Nodes)?, active(world, Purpose::Clients)?);
+    let (for_nodes, for_api) = (active(world, Purpose::Nodes)?, active(world, world.api_purpose())?);
+    // A node can claim any host. It keeps them only until the operator of a platform from 0.1.0 has changed Prometheus.
+    let hosts = hosts
+        .iter()
+        .filter(|_| name == Name::Control || world.shares_api_authority());
+    let hosts = &hosts
+        .cloned()
+        .chain([METRICS_NAME.to_owned(), METRICS_LOOPBACK.to_string()])
+        .collect();
     let is_current = |held: &Certificate, authority: &Authority| {
         held.key == *key && held.claims_issuer(authority.certificate()) && !validity.is_due(held.not_after)
     };
@@ -42,15 +52,31 @@ fn grant(world: &World, subject: Subject<'_>, validity: Validity) -> Result<Gran
         .filter(|held| held.name == Some(name) && is_current(held, &for_nodes));
     let public = subject
         .public_certificate
-        .filter(|held| kept.is_some() && held.lacks(hosts).is_none() && is_current(held, &for_clients));
+        .filter(|held| kept.is_some() && held.lacks(hosts).is_none() && is_current(held, &for_api));
     let (revoked, live): (Vec<_>, Vec<_>) = world.identities.iter().partition(|row| row.revoked_at.is_some());
+    let is_log_node = matches!(name, Name::Node(node) if node.role == NodeRole::Log);
+    let removed = live
+        .iter()
+        .filter(|row| row.admission == Admission::Removed && !is_log_node);
+    let without_key = revoked.iter().filter(|row| {
+        row.key_sha256 == no_key(row.name) && world.identity(row.name).is_none() && name != row.name.into()
+    });
+    let snapshotters = live
+        .iter()
+        .filter(|row| row.name.role == NodeRole::Snapshot && row.admission == Admission::Member);
     let first = world.authorities_for(Purpose::Nodes).min_by_key(|row| row.created_at);
     Ok(Grant {
         certificate: kept.map_or_else(|| for_nodes.issue(name, key, validity), Ok)?,
-        public_certificate: Some(public.map_or_else(|| for_clients.issue_for_hosts(hosts, key, validity), Ok)?),
+        public_certificate: Some(public.map_or_else(|| for_api.issue_for_hosts(hosts, key, validity), Ok)?),
         authorities: trusted_for_nodes(world)?,
         platform: Fingerprint(first.map(|row| row.sha256).unwrap_or_default()),
-        revoked: revoked.iter().map(|row| Fingerprint(row.key_sha256)).collect(),
+        revoked: revoked
+            .iter()
+            .chain(removed)
+            .map(|row| Fingerprint(row.key_sha256))
+            .collect(),
+        revoked_names: without_key.map(|row| row.name).collect(),
+        snapshotters: Some(snapshotters.map(|row| row.name.id).collect()),
         log_addresses: live
             .iter()
             .filter_map(|row| Some((row.name.id, row.address.clone()?)))
@@ -58,6 +84,11 @@ fn grant(world: &World, subject: Subject<'_>, validity: Validity) -> Result<Gran
         settings: Settings::default(),
         introductions: Vec::new(),
     })
+}
+
+/// Returns the hash that stands for the unknown key of a node whose name is revoked.
+fn no_key(name: NodeName) -> [u8; 32] {
+    Fingerprint::of(name.to_string().as_bytes()).0
 }
 
 fn trusted_for_nodes(world: &World) -> Result<Vec<Certificate>, IdentityError> {
@@ -90,7 +121,8 @@ pub(crate) fn add_authority(authority: &Authority, purpose: Purpose, state: Auth
     Write::PutAuthority(row, Expect::Absent)
 }
 
-/// Returns the change that gives a database its first authorities. Those that are not given are generated.
+/// Returns the change that gives a database its first authorities. Those that are not given are generated. A given one for clients signs for
+/// the API, too, as it did before it was in a database.
 pub fn first_authorities(
     for_nodes: Option<Authority>,
     for_clients: Option<Authority>,
@@ -100,17 +132,29 @@ pub fn first_authorities(
         let authority = given.map_or_else(|| Authority::generate(purpose.name()), Ok)?;
         Ok(add_authority(&authority, purpose, AuthorityState::Active, now))
     };
+    let for_api = for_clients.is_none().then_some((Purpose::Api, None));
     let writes = [(Purpose::Nodes, for_nodes), (Purpose::Clients, for_clients)]
         .into_iter()
+        .chain(for_api)
         .map(write);
     writes.collect::<Result<_, _>>().map(|writes| Change { writes })
 }
 
-/// Returns all that users of the API and Prometheus have to trust, in PEM format.
-pub fn ca_pem(world: &World, supplied: Option<&Supplied>) -> String {
-    let own = world.trusted(Purpose::Clients).map(|row| row.certificate_pem.as_str());
-    own.chain(supplied.and_then(|supplied| supplied.authorities_pem.as_deref()))
-        .collect()
+/// Returns all that these users have to trust, in PEM format.
+pub fn ca_pem(world: &World, supplied: &SuppliedCertificates, users: &[Purpose]) -> String {
+    let mut all = Vec::new();
+    for purpose in users {
+        let (purpose, supplied) = match purpose {
+            Purpose::Nodes => (Purpose::Nodes, None),
+            Purpose::Clients => (Purpose::Clients, supplied.clients.as_ref()),
+            Purpose::Api => (world.api_purpose(), supplied.shown_by_api(world)),
+        };
+        let own = world.trusted(purpose).map(|row| row.certificate_pem.as_str());
+        for pem in own.chain(supplied.and_then(|supplied| supplied.authorities_pem.as_deref())) {
+            all.extend((!all.contains(&pem)).then_some(pem));
+        }
+    }
+    all.concat()
 }
 
 /// Returns the writes that revoke the key of a node, unless it is revoked. If none is stored, they revoke the name: no earlier certificate
@@ -121,8 +165,9 @@ pub(crate) fn revoke(view: &View, name: NodeName) -> Vec<Write> {
         None if view.is_revoked(name) => return Vec::new(),
         None => {
             let without_key = Identity {
-                key_sha256: Fingerprint::of(name.to_string().as_bytes()).0,
+                key_sha256: no_key(name),
                 name,
+                admission: Admission::Member,
                 address: None,
                 expires_at: view.now,
                 confirmed: 0,
@@ -196,8 +241,8 @@ impl View {
         serving.filter(|name| self.identities_of(*name).next().is_none())
     }
 
-    /// Whether a node is a log node that the quorum has removed. Its key is not revoked, because it asks the others whether it was removed
-    /// before it stands for an election.
+    /// Whether a node is a log node that the quorum has removed. Log nodes still accept its key, because it asks them whether it was
+    /// removed before it stands for an election.
     pub(crate) fn has_left_quorum(&self, NodeName { role, id }: NodeName) -> bool {
         let is_member = self.observed.log_members.iter().any(|member| member.node == id);
         role == NodeRole::Log && !is_member && Some(id) <= self.observed.newest_log_member

@@ -6,7 +6,7 @@
 //! ```text
 //!   rest ─▶ service ─▶ requests, operations ─▶ Store ◀─ reconcilers, workflows ◀─ observed ◀─ log (Describe)
 //!                                                │                │                            ▲
-//!                                                ▼                └── Fence, Delete ───────────┘
+//!                                                ▼                └── Create, Fence, Delete ───┘
 //!                                  sessions, snapshotters ──▶ data nodes and snapshotters (desired state down, reported state up)
 //! ```
 //!
@@ -22,7 +22,7 @@
 //! metrics, history, status, show                            # describe the state to people
 //! certificates, processes, identity, view                   # the state at one moment, and what follows from it
 //! snapshots, desired, convert, stall, observed, text        # facts and formats that need no view
-//! options, clients, backup, timeline, built_in, plugin_check, generated    # configuration and interfaces to the outside
+//! options, clients, supplied, backup, timeline, built_in, plugin_check, generated    # configuration and interfaces to the outside
 //! ```
 
 mod backup;
@@ -62,6 +62,7 @@ mod snapshots;
 mod snapshotters;
 mod stall;
 mod status;
+mod supplied;
 #[cfg(test)]
 mod testing;
 mod text;
@@ -85,6 +86,7 @@ pub use rest::{Bounds, RestError, router, serve_rest};
 pub use run::{Parts, RunError, run};
 pub use service::{ParseTokenError, Token};
 pub use shared::Shared;
+pub use supplied::SuppliedCertificates;
 pub use timeline::{TimelineError, is_superseded};
 
 /// Returns an error and its causes in one line.

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
-use tenure_control_model::{Process, World};
+use tenure_control_model::{Process, Purpose, World};
 use tenure_control_store::StoreError;
 use tenure_identity::{Certificate, Credentials, Enrolling, Incoming, Name, PublicKey, Secured};
 use tenure_lobby::{Lobby, Seat};
@@ -29,6 +29,7 @@ use crate::options::Options;
 use crate::process_reports::{self, REPORT_INTERVAL, restart_ordered};
 use crate::processes::OwnProcess;
 use crate::shared::{Shared, Worlds};
+use crate::supplied::SuppliedCertificates;
 use crate::view::View;
 
 /// Timeout of the TLS handshake, and of each message of an enrolment.
@@ -192,7 +193,7 @@ async fn welcome(
     Visit { probe, only_ca }: Visit,
 ) -> Result<Outcome, StoreError> {
     let view = shared.view(Duration::ZERO).await?;
-    let ca_pem = ca_pem(&view, view.supplied.as_deref());
+    let ca_pem = ca_pem(&view, &view.supplied, &[Purpose::Api]);
     if only_ca {
         return Ok(Outcome::Welcome(Welcome {
             ca_pem,
@@ -227,7 +228,7 @@ pub(crate) async fn renew_expired(
         world,
         observed: Arc::default(),
         options: Arc::new(options),
-        supplied: None,
+        supplied: SuppliedCertificates::default(),
         backed_up_at: None,
         now,
         boot: BootTime::from_nanos(0),

@@ -6,12 +6,13 @@
 //!
 //! ```text
 //!   cleanup   epochs   gateway   moves   ports   sleep   slots_crossed
-//!   snapshots   usage                                                               pure: View → changes
+//!   admission   snapshots   usage                                                   pure: View → changes
 //!   certificates   expiry   generation   log_nodes   memory   presence   quarantine
 //!   replace   snapshots   spread   upgrades   the driver of operations              with state between passes
-//!   failover   forget   recovery   retired                                          with requests to the log or the database
+//!   failover   forget   recovery   retired   streams                                with requests to the log or the database
 //! ```
 
+mod admission;
 mod certificates;
 mod cleanup;
 mod epochs;
@@ -33,6 +34,7 @@ mod sleep;
 mod slots_crossed;
 mod snapshots;
 mod spread;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod upgrades;
@@ -91,6 +93,7 @@ struct Leading {
     expiry: expiry::Expiry,
     replace: replace::Replace,
     retired: retired::Retired,
+    streams: streams::Streams,
     snapshots: snapshots::Snapshots,
     upgrades: upgrades::Upgrades,
     failover: failover::Failover,
@@ -232,6 +235,7 @@ impl Leading {
             expiry: expiry::Expiry::default(),
             replace: replace::Replace::default(),
             retired: retired::Retired::default(),
+            streams: streams::Streams::default(),
             snapshots: snapshots::Snapshots::default(),
             upgrades: upgrades::Upgrades::default(),
             failover: failover::Failover::default(),
@@ -248,7 +252,8 @@ impl Leading {
         planned: Vec<Change>,
         lease: &mut lease::Lease,
     ) -> Result<(), StoreError> {
-        let plans: [fn(&View) -> Vec<Change>; 9] = [
+        let plans: [fn(&View) -> Vec<Change>; 10] = [
+            admission::plan,
             epochs::plan,
             crate::moves::plan,
             sleep::plan,
@@ -270,6 +275,7 @@ impl Leading {
         changes.extend(self.snapshots.plan(view));
         changes.extend(self.upgrades.plan(view));
         if self.generation.may_change(view) {
+            self.streams.act(&shared.log, view);
             // First, because writes may wait for it, and most other changes would end the generation that it expects.
             changes.splice(..0, self.memory.plan(view, &shared.history));
             changes.extend(self.driver.plan(view));

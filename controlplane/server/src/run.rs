@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus::Registry;
-use tenure_control_model::World;
+use tenure_control_model::{Purpose, World};
 use tenure_control_store::Store;
-use tenure_identity::{Credentials, IdentityError, PublicFace, Supplied, server_config};
+use tenure_identity::{IdentityError, PublicFace, Supplied, server_config};
 use tenure_log::Log;
 use tenure_types::{Clock, Timeline, Vocabulary};
 use tokio::runtime::Builder;
@@ -39,6 +39,7 @@ use crate::service::Service;
 use crate::sessions::{ReportBuffer, Sessions, Transfers, store_reports};
 use crate::shared::{Shared, Worlds};
 use crate::snapshotters::Exchanges;
+use crate::supplied::SuppliedCertificates;
 use crate::view::Focus;
 
 /// Maximum size of a message from a node or snapshotter: the desired state that a node returns for a recovery.
@@ -78,9 +79,9 @@ pub struct Parts {
     pub waits: fn(&[u8]) -> bool,
     /// Way in which the database is backed up.
     pub backups: BackupPlan,
-    /// Certificate that the operator has supplied for clients.
-    pub supplied: watch::Receiver<Option<Arc<Supplied>>>,
-    /// Receives all that users of the API have to trust, in PEM format, whenever it changes.
+    /// Certificates that the operator has supplied.
+    pub supplied: watch::Receiver<SuppliedCertificates>,
+    /// Receives all that users of the API and applications have to trust, in PEM format, whenever it changes.
     pub ca_pem: watch::Sender<String>,
     /// Configuration.
     pub options: Options,
@@ -154,7 +155,12 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     let (stopping, stopped) = watch::channel(false);
     let mut tasks = JoinSet::new();
     let own = parts.identity.credentials().clone();
-    let rest = serve_api(shared.clone(), parts.api, own.clone(), wait_for_stop(stopped.clone()))?;
+    let shown = watch::Sender::new(shared.supplied.borrow().shown_by_api(parts.identity.world()).cloned());
+    let face = PublicFace {
+        supplied: shown.subscribe(),
+        own: own.clone(),
+    };
+    let rest = serve_api(shared.clone(), parts.api, face, wait_for_stop(stopped.clone()))?;
     let sessions = Sessions {
         shared: shared.clone(),
         buffer: Arc::clone(&buffer),
@@ -176,6 +182,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         parts.identity,
         shared.clone(),
         world.clone(),
+        shown,
         parts.ca_pem,
     )));
     tasks.spawn(async move { sessions.await.map_err(RunError::Sessions) });
@@ -222,8 +229,14 @@ async fn forever(task: impl Future<Output = ()>) -> Result<(), RunError> {
     Ok(())
 }
 
-/// Keeps the credentials of this process and `exported` current, forever.
-async fn renew(mut own: OwnIdentity, shared: Shared, mut worlds: Worlds, exported: watch::Sender<String>) {
+/// Keeps the credentials of this process, the supplied certificate that the API has `shown`, and `exported` current, forever.
+async fn renew(
+    mut own: OwnIdentity,
+    shared: Shared,
+    mut worlds: Worlds,
+    shown: watch::Sender<Option<Arc<Supplied>>>,
+    exported: watch::Sender<String>,
+) {
     // Certificates expire while the database does not answer, too.
     while !matches!(
         tokio::time::timeout(RENEWAL_INTERVAL, worlds.changed()).await,
@@ -238,7 +251,9 @@ async fn renew(mut own: OwnIdentity, shared: Shared, mut worlds: Worlds, exporte
                 "cannot renew the certificates of the control plane"
             );
         }
-        let pem = ca_pem(&world, shared.supplied.borrow().as_deref());
+        let supplied = shared.supplied.borrow().clone();
+        shown.send_replace(supplied.shown_by_api(&world).cloned());
+        let pem = ca_pem(&world, &supplied, &[Purpose::Clients, Purpose::Api]);
         exported.send_if_modified(|known| std::mem::replace(known, pem.clone()) != pem);
     }
 }
@@ -281,11 +296,10 @@ fn serve_sessions(
 fn serve_api(
     shared: Shared,
     listener: TcpListener,
-    own: Credentials,
+    face: PublicFace,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<impl Future<Output = Result<(), RunError>>, RunError> {
-    let supplied = shared.supplied.clone();
-    let tls = server_config(PublicFace { supplied, own })?;
+    let tls = server_config(face)?;
     let serving = spawn_blocking(move || {
         let runtime = Builder::new_current_thread().enable_all().build();
         let served = serve_rest(listener, tls, router(shared), Bounds::default(), stop);

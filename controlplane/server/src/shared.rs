@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use tenure_control_model::World;
 use tenure_control_store::{Store, StoreError};
-use tenure_identity::Supplied;
 use tenure_log::Log;
 use tenure_types::{Clock, Vocabulary, WallTime};
 use tokio::sync::{Notify, watch};
@@ -23,6 +22,7 @@ use crate::options::Options;
 use crate::plugin_check::PluginCheck;
 use crate::processes::OwnProcess;
 use crate::stall::Stalls;
+use crate::supplied::SuppliedCertificates;
 use crate::view::{Allocations, View};
 
 /// Newest state of the database. `None` before the first one is read.
@@ -63,8 +63,8 @@ pub struct Shared {
     pub allocations: Arc<Allocations>,
     /// Wakes the reconcilers for another pass.
     pub wake: Arc<Notify>,
-    /// Certificate that the operator has supplied for clients.
-    pub supplied: watch::Receiver<Option<Arc<Supplied>>>,
+    /// Certificates that the operator has supplied.
+    pub supplied: watch::Receiver<SuppliedCertificates>,
     /// Configuration.
     pub options: Arc<Options>,
     /// Metrics of this process.

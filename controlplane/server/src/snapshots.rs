@@ -34,8 +34,9 @@ pub(crate) fn refusal(world: &World, snapshotter: &Snapshotter) -> Option<String
         ));
     };
     match &world.object_store {
+        // Omits the right name, by which a snapshotter shows that it has the store.
         Some(known) => (known != store).then(|| {
-            format!("snapshotter {id} writes to another object store than the one that holds the snapshots: {store:?}, not {known:?}")
+            format!("snapshotter {id} writes to another object store than the one that holds the snapshots: {store:?}")
         }),
         // The platform has no object store yet. Only one that its own snapshotter has named may become its store.
         None => (!store.starts_with(&format!("{}-", world.platform))).then(|| {

@@ -9,7 +9,7 @@ mod report;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tenure_control_model::{Change, Snapshotter, World, Write};
+use tenure_control_model::{Admission, Change, Snapshotter, World, Write};
 use tenure_control_store::StoreError;
 use tenure_types::NodeRole;
 use tenure_wire::control_v1 as wire;
@@ -108,6 +108,8 @@ impl Exchanges {
             // Written before the snapshots in it. Of two snapshotters with different stores the first wins.
             self.shared.store.apply(Change::default().with(store)).await?;
         }
+        let identity = world.identity(NodeRole::Snapshot.node(report.snapshotter.id));
+        let awaits_admission = works && identity.is_some_and(|row| row.admission == Admission::Pending);
         let snapshotter = Write::PutSnapshotter(report.snapshotter);
         let reported = report.streams.into_iter().filter(|_| works);
         let reported: Vec<Write> = reported.filter_map(|reported| change_for(world, reported)).collect();
@@ -117,7 +119,7 @@ impl Exchanges {
             self.shared.store.apply(Change { writes }).await?;
         }
         self.shared.store.apply(Change::default().with(snapshotter)).await?;
-        if is_changed {
+        if is_changed || awaits_admission {
             self.shared.wake.notify_one();
         }
         Ok(())
@@ -300,9 +302,8 @@ mod tests {
         let saved = database.store.world().await.unwrap().saved;
         let refused = exchange(1, &two).await;
         assert_eq!((refused.works, refused.streams.len()), (false, 0));
-        let why = format!(
-            "snapshotter 1 writes to another object store than the one that holds the snapshots: {two:?}, not {one:?}"
-        );
+        let why =
+            format!("snapshotter 1 writes to another object store than the one that holds the snapshots: {two:?}");
         assert_eq!(refused.refusal, Some(why));
         assert!(exchange(2, &one).await.works);
         let world = database.store.world().await.unwrap();

@@ -375,20 +375,34 @@ fn certificates(view: &View) -> Component {
         found.add(Degraded, "CertificateExpires", &row.name.to_string(), message, &hint);
     }
     let mut summary = format!("nodes with one: {}", view.members().count());
-    if let Some(supplied) = view.supplied.as_ref().map(|supplied| &supplied.certificate) {
-        let (subject, hint) = ("supplied certificate", "replace the files under [clients.certificate]");
-        let valid = format!("valid until {}", time(supplied.not_after));
-        summary += &format!("; the supplied one is {valid}");
-        let left = since(view.now, supplied.not_after);
+    if view.shares_api_authority() {
+        let message = "has the same CA as the clusters, so a stolen node could pass as it";
+        found.add(
+            Healthy,
+            "SharedAuthority",
+            "API",
+            message,
+            "see operate/certificates.md in the book",
+        );
+    }
+    let of_clients = ("supplied certificate", "replace the files under [clients.certificate]");
+    let of_api = (
+        "supplied certificate of the API",
+        "replace the files under [api_certificate]",
+    );
+    for ((subject, hint), supplied) in [(of_clients, &view.supplied.clients), (of_api, &view.supplied.api)] {
+        let Some(not_after) = supplied.as_ref().map(|supplied| supplied.certificate.not_after) else {
+            continue;
+        };
+        let (valid, left) = (format!("valid until {}", time(not_after)), since(view.now, not_after));
+        summary += &format!("; the {subject} is {valid}");
         if left < SUPPLIED_LEFT_MIN {
-            found.add(
-                if left.is_zero() { Down } else { Degraded },
-                "SuppliedCertificateExpires",
-                subject,
-                valid,
-                hint,
-            );
+            let health = if left.is_zero() { Down } else { Degraded };
+            found.add(health, "SuppliedCertificateExpires", subject, valid, hint);
         }
+    }
+    if let Some(supplied) = view.supplied.clients.as_ref().map(|supplied| &supplied.certificate) {
+        let (subject, hint) = of_clients;
         // Only clients in cluster mode connect to the nodes themselves.
         let has_cluster_mode = |cluster: &Cluster| {
             cluster.spec.tls && (cluster.spec.mode == Some(ClusterMode::Cluster) || cluster.spec.shards > 1)

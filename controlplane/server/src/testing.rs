@@ -51,7 +51,7 @@ impl View {
             world: world.clone(),
             observed: Arc::new(observed.clone()),
             options: Arc::new(options.clone()),
-            supplied: None,
+            supplied: crate::SuppliedCertificates::default(),
             backed_up_at: None,
             now: NOW,
             boot: BootTime::from_nanos(0),
@@ -238,6 +238,7 @@ pub(crate) fn installed() -> View {
         let identity = node.map(|node| model::Identity {
             key_sha256: tenure_identity::Fingerprint::of(name.as_bytes()).0,
             name: node,
+            admission: model::Admission::Member,
             address: None,
             expires_at: WallTime::from_unix_millis(2 * NOW.as_unix_millis()),
             confirmed: 0,

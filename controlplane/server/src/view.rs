@@ -15,7 +15,6 @@ use tenure_control_model::{
     Change, Cluster, ClusterId, Event, EventId, LeftBehind, Node, NodePolicy, NodeReport, Replica, ReplicaSeen,
     ReplicaState, Shard, Standing, StreamSeen, Tenant, World, quota_use,
 };
-use tenure_identity::Supplied;
 use tenure_types::{BootTime, Check, Epoch, NodeId, Owner, Quota, QuotaUse, WallTime};
 
 pub(crate) use self::allocations::Allocations;
@@ -24,6 +23,7 @@ pub(crate) use self::sleep::asleep_in;
 use crate::observed::{Observed, is_recent, since};
 use crate::options::Options;
 use crate::snapshots::SNAPSHOTTER_TIMEOUT;
+use crate::supplied::SuppliedCertificates;
 
 /// Time in which all live nodes have connected and reported. They wait up to 2 s between two attempts.
 pub(crate) const CATCH_UP_MAX: Duration = Duration::from_secs(3);
@@ -45,8 +45,8 @@ pub(crate) struct View {
     /// See [`Shared::awaits_bulletin`](crate::Shared::awaits_bulletin).
     pub(crate) awaits_bulletin: bool,
     pub(crate) options: Arc<Options>,
-    /// Certificate that the operator has supplied for clients.
-    pub(crate) supplied: Option<Arc<Supplied>>,
+    /// Certificates that the operator has supplied.
+    pub(crate) supplied: SuppliedCertificates,
     /// Time before which all changes are in a backup. `None` if this process makes none.
     pub(crate) backed_up_at: Option<WallTime>,
     pub(crate) now: WallTime,

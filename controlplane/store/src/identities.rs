@@ -1,6 +1,6 @@
 //! Certificate authorities, the keys of nodes, and join tokens.
 
-use tenure_control_model::{Authority, AuthorityState, Expect, Identity, JoinToken, Purpose};
+use tenure_control_model::{Admission, Authority, AuthorityState, Expect, Identity, JoinToken, Purpose};
 use tenure_types::{NodeRole, WallTime};
 
 use crate::StoreError;
@@ -21,18 +21,19 @@ SET state = $3, certificate_pem = $4, key_pem = $5, created_at = $6, since = $7,
 WHERE purpose = $1 AND sha256 = $2 AND revision = $8";
 
 const IDENTITIES: &str = "
-SELECT key_sha256, role, node, address, expires_at, confirmed, joined_at, revoked_at, revision
+SELECT key_sha256, role, node, address, expires_at, confirmed, joined_at, revoked_at, admission, revision
 FROM identities
 ORDER BY key_sha256";
 
 const INSERT_IDENTITY: &str = "
-INSERT INTO identities (key_sha256, role, node, address, expires_at, confirmed, joined_at, revoked_at, revision)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, 1)";
+INSERT INTO identities (key_sha256, role, node, address, expires_at, confirmed, joined_at, revoked_at, admission, revision)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, 1)";
 
 const UPDATE_IDENTITY: &str = "
 UPDATE identities
-SET role = $2, node = $3, address = $4, expires_at = $5, confirmed = $6, joined_at = $7, revoked_at = $8, revision = revision + 1
-WHERE key_sha256 = $1 AND revision = $9";
+SET role = $2, node = $3, address = $4, expires_at = $5, confirmed = $6, joined_at = $7, revoked_at = $8, admission = $9,
+    revision = revision + 1
+WHERE key_sha256 = $1 AND revision = $10";
 
 const TOKENS: &str = "
 SELECT id, roles, secret_sha256, created_at, expires_at, revoked_at, revision
@@ -56,6 +57,12 @@ word_columns! {
     Purpose {
         Nodes => "nodes",
         Clients => "clients",
+        Api => "api",
+    }
+    Admission {
+        Pending => "pending",
+        Member => "member",
+        Removed => "removed",
     }
     AuthorityState {
         Next => "next",
@@ -113,6 +120,7 @@ pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Identity>, Stor
         Ok(Identity {
             key_sha256: row.get("key_sha256")?,
             name: row.get::<NodeRole>("role")?.node(row.get("node")?),
+            admission: row.get("admission")?,
             address: row.get("address")?,
             expires_at: row.get("expires_at")?,
             confirmed: row.get("confirmed")?,
@@ -133,7 +141,8 @@ pub(crate) async fn put_identity(sql: &mut dyn Transaction, row: &Identity, expe
         row.expires_at,
         row.confirmed,
         row.joined_at,
-        row.revoked_at
+        row.revoked_at,
+        row.admission
     ];
     let written = insert_or_update(sql, INSERT_IDENTITY, UPDATE_IDENTITY, values, expect).await;
     put_one(written, || format!("the key of {name}"))

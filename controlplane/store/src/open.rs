@@ -40,6 +40,7 @@ macro_rules! migrations {
             migration!($engine, 31, "retired_replicas"),
             migration!($engine, 32, "failed_checks"),
             migration!($engine, 33, "logged_generation"),
+            migration!($engine, 34, "roles"),
         ]
     };
 }

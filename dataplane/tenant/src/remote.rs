@@ -136,15 +136,15 @@ impl Log for RemoteLog {
     // A tenant has no right to the other calls.
 
     fn trim(&self, _: Trim) -> Called<Trimmed, TrimRefused> {
-        ready(Err(Unknown::Discarded.into())).boxed()
+        ready(Err(Unknown::Denied.into())).boxed()
     }
 
     fn delete(&self, _: Delete) -> BoxFuture<'static, Result<(), Unknown>> {
-        ready(Err(Unknown::Discarded)).boxed()
+        ready(Err(Unknown::Denied)).boxed()
     }
 
     fn status(&self) -> BoxFuture<'static, Result<LogStatus, Unknown>> {
-        ready(Err(Unknown::Discarded)).boxed()
+        ready(Err(Unknown::Denied)).boxed()
     }
 
     fn verify(&self) -> BoxStream<'static, DiskReport> {

@@ -63,13 +63,21 @@ pub enum Unknown {
     /// The leader discarded the call, for example because it lost its leadership.
     #[error("the leader discarded the call")]
     Discarded,
+    /// The caller has no right to the call. This attempt changed nothing, but an earlier one may have, and a later one may.
+    #[error("this node has no right to the call")]
+    Denied,
 }
 
 impl Unknown {
     /// Whether to repeat the call.
     pub fn is_retryable(self) -> bool {
         match self {
-            Self::Busy | Self::NoLeader { .. } | Self::TimedOut { .. } | Self::Disconnected | Self::Discarded => true,
+            Self::Busy
+            | Self::NoLeader { .. }
+            | Self::TimedOut { .. }
+            | Self::Disconnected
+            | Self::Discarded
+            | Self::Denied => true,
         }
     }
 }

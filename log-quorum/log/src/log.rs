@@ -35,6 +35,7 @@ pub type Reply<T, R> = BoxFuture<'static, Result<T, CallError<R>>>;
 ///   [`verify`](Log::verify) may lag.
 /// * After it has returned [`Unknown`] for an append, an implementation must not retry it for longer than it documents:
 ///   every attempt costs resources of the group. (Not tested.)
+/// * A call that the role of the caller doesn't allow ends as [`Unknown`], and changes nothing. (Not tested.)
 ///
 /// # Time
 ///
@@ -87,6 +88,8 @@ pub trait Log: Send + Sync {
     fn trim(&self, trim: Trim) -> Reply<Trimmed, TrimRefused>;
 
     /// Creates a stream.
+    ///
+    /// * For a data node it changes nothing, and tells whether a control plane has done it: [`Unknown::Denied`] until then. (Not tested.)
     fn create(&self, create: Create) -> Reply<(), CreateRefused>;
 
     /// Deletes a stream with its records. Succeeds if the stream doesn't exist.

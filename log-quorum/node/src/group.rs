@@ -24,8 +24,8 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::{Instant as _, Raft, RaftMetrics, RaftState};
-use tenure_log::{CallError, GroupStatus, Renewed, StreamStatus, Unknown};
-use tenure_log_protocol::{NotHeld, Renew, Sender, Unsettled};
+use tenure_log::{CallError, Credit, GroupStatus, Renewed, StreamStatus, Unknown};
+use tenure_log_protocol::{Answer, Create, NotHeld, Renew, Sender, Unsettled};
 use tenure_types::{BootTime, Clock, GroupId, Lsn, NodeId, StreamId, TenantId};
 use tokio::sync::{Mutex, Notify, Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
@@ -307,6 +307,23 @@ impl Group {
         });
     }
 
+    /// Answers a call that its caller has no right to. Only the leader says so: another node may not know of a new right yet.
+    pub(crate) fn deny(&self, responder: Responder) {
+        responder.unknown(self.leadership().err().unwrap_or(Unknown::Denied));
+    }
+
+    /// Answers a create without logging it: as a repeat if the stream exists or was deleted, and otherwise with a denial.
+    pub(crate) fn repeat_create(&self, create: Create, responder: Responder) {
+        let (confirmer, state) = (self.confirmer.clone(), self.state.clone());
+        tokio::spawn(async move {
+            let confirmed = confirmer.confirm().await;
+            match confirmed.and_then(|_| state.lock().table.repeat_create(&create).ok_or(Unknown::Denied)) {
+                Ok(outcome) => responder.answer(convert::answer_to_wire(&Answer::Create(outcome), Credit::NONE)),
+                Err(unknown) => responder.unknown(unknown),
+            }
+        });
+    }
+
     /// Answers renewals, in order. `zone` is the zone of their sender.
     pub(crate) async fn renew(&self, renews: &[Renew], zone: &str) -> Vec<Result<Renewed, CallError<NotHeld>>> {
         let leadership = match self.leadership() {
@@ -479,8 +496,8 @@ impl Group {
             if exists {
                 responder.unknown(Unknown::Discarded);
             } else {
-                let none = tenure_log_protocol::Answer::Append(Err(Unsettled::NoStream));
-                responder.answer(convert::answer_to_wire(&none, tenure_log::Credit::NONE));
+                let none = Answer::Append(Err(Unsettled::NoStream));
+                responder.answer(convert::answer_to_wire(&none, Credit::NONE));
             }
         });
     }

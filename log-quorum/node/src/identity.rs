@@ -93,6 +93,12 @@ pub(crate) enum Proof {
 }
 
 impl Proof {
+    /// Whether the caller of a request is a log node.
+    pub(crate) fn is_log_node(self, request: &Extensions) -> bool {
+        let certified = request.get::<Option<Name>>().copied().flatten();
+        self == Self::Nothing || matches!(certified, Some(Name::Node(name)) if name.role == NodeRole::Log)
+    }
+
     /// Checks the certificate of a request's connection against the claimed name.
     pub(crate) fn judge(self, request: &Extensions, node: NodeId) -> Result<(), Rejection> {
         let certified = request.get::<Option<Name>>().copied().flatten();

@@ -337,7 +337,7 @@ impl LogNode {
             tasks.extend(groups.iter().cloned().map(avoid_full_disks));
             let groups = Arc::new(groups);
             metrics::register_groups(&options.registry, &groups)?;
-            let proof = if transport.is_authenticated() {
+            let proof = if transport.credentials().is_some() {
                 Proof::Certificate
             } else {
                 Proof::Nothing
@@ -358,17 +358,17 @@ impl LogNode {
             tasks.spawn(begin_newer_formats(Arc::clone(&groups)));
             let verifier = Verifier::default();
             metrics::register_damage(&options.registry, &verifier)?;
-            let catching_up = if transport.is_authenticated() {
+            let catching_up = if transport.credentials().is_some() {
                 let router = transport
                     .server()
-                    .add_service(log_server(&groups, &verifier, &announcements));
+                    .add_service(log_server(&groups, &verifier, &announcements, &transport));
                 Some(CatchingUp::start(router, transport.clone()).map_err(StartError::Thread)?)
             } else {
                 None
             };
             let router = transport
                 .server()
-                .add_service(log_server(&groups, &verifier, &announcements))
+                .add_service(log_server(&groups, &verifier, &announcements, &transport))
                 .add_service(raft_server(here, &groups, &bootstrapping, proof))
                 .add_service(VotersServer::new(VotersService {
                     here,
@@ -598,11 +598,17 @@ pub(crate) fn snapshot_files(
     }
 }
 
-fn log_server(groups: &Arc<Vec<Group>>, verifier: &Verifier, announcements: &Announcements) -> LogServer<LogService> {
+fn log_server(
+    groups: &Arc<Vec<Group>>,
+    verifier: &Verifier,
+    announcements: &Announcements,
+    transport: &Transport,
+) -> LogServer<LogService> {
     let service = LogService {
         groups: Arc::clone(groups),
         verifier: verifier.clone(),
         announcements: announcements.clone(),
+        credentials: transport.credentials().cloned(),
     };
     LogServer::new(service)
         .max_decoding_message_size(LOG_MESSAGE_BYTES_MAX)

@@ -6,6 +6,7 @@ mod catching_up;
 mod log_service;
 mod raft_service;
 mod receive_snapshot;
+mod rights;
 mod verifier;
 mod voters_service;
 

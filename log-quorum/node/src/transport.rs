@@ -154,9 +154,9 @@ impl Transport {
         }
     }
 
-    /// Whether peers are authenticated.
-    pub(crate) fn is_authenticated(&self) -> bool {
-        self.credentials.is_some()
+    /// Returns the credentials of this process. `None` if peers are not authenticated.
+    pub(crate) const fn credentials(&self) -> Option<&Credentials> {
+        self.credentials.as_ref()
     }
 
     /// Returns a separate connection to the log node `node`. It connects on first use, and reconnects after a failure: to the address that
@@ -335,14 +335,17 @@ pub(crate) mod tests {
 
     /// Returns credentials of log node 1, which are valid from 1970 to 2170.
     pub(crate) fn credentials() -> Credentials {
+        credentials_of(NodeRole::Log.node(NODE).into())
+    }
+
+    /// Returns credentials of any process, from the same authority.
+    pub(crate) fn credentials_of(name: Name) -> Credentials {
         static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::generate("tests").unwrap());
         let validity = Validity {
             now: WallTime::from_unix_millis(0),
             lifetime: Duration::from_secs(200 * 365 * 24 * 3600),
         };
-        AUTHORITY
-            .credentials(NodeRole::Log.node(NODE).into(), validity)
-            .unwrap()
+        AUTHORITY.credentials(name, validity).unwrap()
     }
 
     fn transport(dial: Arc<dyn Dial>, credentials: Credentials) -> Transport {

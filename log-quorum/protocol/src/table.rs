@@ -114,25 +114,33 @@ impl StreamTable {
 
     /// Creates a stream.
     pub fn create(&mut self, create: &Create) -> Result<(), CreateRefused> {
-        if let Some(existing) = self.stream(create.stream) {
-            let Stream {
-                tenant, restore_window, ..
-            } = *existing;
-            let same = (tenant, restore_window) == (create.tenant, create.restore_window);
-            return if same {
-                Ok(())
-            } else {
-                Err(CreateRefused::AlreadyExists { tenant, restore_window })
-            };
-        }
-        if self.tombstones.covers(create.stream) {
-            return Err(CreateRefused::Deleted);
+        if let Some(outcome) = self.repeat_create(create) {
+            return outcome;
         }
         if self.streams.len() >= STREAMS_MAX {
             return Err(CreateRefused::GroupFull);
         }
         self.streams.insert(create.stream, Stream::created(create));
         Ok(())
+    }
+
+    /// Returns the outcome of a create whose stream exists or was deleted. `None` if the stream is new.
+    pub fn repeat_create(&self, create: &Create) -> Option<Result<(), CreateRefused>> {
+        let Some(&Stream {
+            tenant, restore_window, ..
+        }) = self.stream(create.stream)
+        else {
+            return self
+                .tombstones
+                .covers(create.stream)
+                .then_some(Err(CreateRefused::Deleted));
+        };
+        Some(
+            match (tenant, restore_window) == (create.tenant, create.restore_window) {
+                true => Ok(()),
+                false => Err(CreateRefused::AlreadyExists { tenant, restore_window }),
+            },
+        )
     }
 
     /// Deletes a stream.

@@ -5,6 +5,7 @@
 mod arguments;
 pub(crate) mod context_file;
 mod hints;
+mod metrics_ports;
 mod retry;
 mod tenant;
 #[cfg(test)]
@@ -23,12 +24,12 @@ use serde::de::DeserializeOwned;
 use tenure_admin::calls::Page;
 use tenure_admin::{Call, ClientError, List, Method};
 use tenure_program::failure::Failure;
-use ureq::Agent;
 
 pub(crate) use self::arguments::ApiArguments;
 use self::arguments::Target;
 #[cfg(test)]
 pub(crate) use self::hints::flag_of;
+pub(crate) use self::metrics_ports::MetricsPorts;
 pub(crate) use self::tenant::{TenantArgument, Tenants};
 use self::transport::{Transport, Unreachable};
 use crate::output::Output;
@@ -110,9 +111,9 @@ impl ApiClient {
         self
     }
 
-    /// Returns the HTTPS client for other processes of the platform, whose certificates the same authority signed. It sends no token.
-    pub(crate) fn agent(&self) -> Agent {
-        self.transport.agent.clone()
+    /// Returns a client for the ports for metrics, whose certificates the same authority has signed. It sends no token.
+    pub(crate) fn metrics_ports(&self) -> MetricsPorts {
+        MetricsPorts::new(self.transport.agent.config().clone())
     }
 
     /// Sends a request and returns the response.

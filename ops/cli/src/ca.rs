@@ -1,7 +1,7 @@
 //! `tenure ca`: the certificate authorities of the platform.
 
 use clap::{Subcommand, ValueEnum};
-use tenure_admin::{Purpose, RotateAuthority, calls};
+use tenure_admin::{Authorities, PrepareAuthority, Purpose, RotateAuthority, calls};
 use tenure_program::failure::Failure;
 use tenure_program::printable::printable_lines;
 
@@ -17,13 +17,19 @@ pub enum Ca {
         #[command(flatten)]
         api: ApiArguments,
     },
-    /// Print the certificates that users of the API and Prometheus have to trust.
+    /// Print the certificates that users of the API and Prometheus have to trust, or those for applications.
     Show {
+        /// Authority to print.
+        #[arg(value_name = "NAME", default_value = "api")]
+        name: Public,
         #[command(flatten)]
         api: ApiArguments,
     },
-    /// Create the next authority for clients, and print what they have to trust: the current one and the next one.
+    /// Create the next authority, and print what has to be trusted: the current one and the next one.
     Prepare {
+        /// Authority that will be replaced.
+        #[arg(value_name = "NAME", default_value = "clients")]
+        name: Public,
         #[command(flatten)]
         api: ApiArguments,
     },
@@ -47,13 +53,34 @@ pub enum Ca {
 pub enum Name {
     /// The one that the processes of the platform trust. No client notices. Also replaces one of your own.
     Nodes,
-    /// The one that applications, users of the API and Prometheus trust. Run tenure ca prepare first.
+    /// The one that applications trust. Run tenure ca prepare clients first.
     Clients,
+    /// The one that users of the API and Prometheus trust. Run tenure ca prepare api first.
+    Api,
+}
+
+/// Authorities that are trusted outside of the platform.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum Public {
+    /// The one that users of the API and Prometheus trust.
+    Api,
+    /// The one that applications trust.
+    Clients,
+}
+
+impl Public {
+    fn pem(self, authorities: &Authorities) -> String {
+        printable_lines(match (self, &authorities.clients_ca_pem) {
+            (Self::Clients, Some(pem)) => pem,
+            (Self::Clients, None) | (Self::Api, _) => &authorities.ca_pem,
+        })
+    }
 }
 
 impl Ca {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let (Self::List { api } | Self::Show { api } | Self::Prepare { api } | Self::Rotate { api, .. }) = &self;
+        let (Self::List { api } | Self::Show { api, .. } | Self::Prepare { api, .. } | Self::Rotate { api, .. }) =
+            &self;
         let client = api.connect()?;
         match &self {
             Self::List { .. } => {
@@ -69,20 +96,27 @@ impl Ca {
                 }
                 client.output.show(&authorities, || table.to_string())
             }
-            Self::Show { .. } => {
+            Self::Show { name, .. } => {
                 let authorities = client.send(calls::get_authorities())?;
-                client
-                    .output
-                    .show(&authorities, || printable_lines(&authorities.ca_pem))
+                client.output.show(&authorities, || name.pem(&authorities))
             }
-            Self::Prepare { .. } => {
-                let authorities = client.send(calls::prepare_authority())?;
-                say(
-                    "give these certificates to all applications, users of the API and Prometheus; then: tenure ca rotate clients",
-                );
-                client
-                    .output
-                    .show(&authorities, || printable_lines(&authorities.ca_pem))
+            Self::Prepare { name, .. } => {
+                let (purpose, next) = match name {
+                    Public::Api => (
+                        Some(Purpose::Api),
+                        "users of the API and Prometheus; then: tenure ca rotate api",
+                    ),
+                    Public::Clients => (None, "applications; then: tenure ca rotate clients"),
+                };
+                let authorities = client.send(calls::prepare_authority(&PrepareAuthority { purpose }))?;
+                let is_shared = !authorities.items.iter().any(|row| row.purpose == Purpose::Api);
+                let others = if is_shared {
+                    "users of the API, Prometheus and "
+                } else {
+                    ""
+                };
+                say(&format!("give these certificates to all {others}{next}"));
+                client.output.show(&authorities, || name.pem(&authorities))
             }
             Self::Rotate {
                 name,
@@ -93,6 +127,7 @@ impl Ca {
                 let purpose = match name {
                     Name::Nodes => Purpose::Nodes,
                     Name::Clients => Purpose::Clients,
+                    Name::Api => Purpose::Api,
                 };
                 let skip_silent = skip_silent.then_some(true);
                 show_started(

@@ -12,7 +12,7 @@ use crate::times;
 
 #[derive(Subcommand)]
 pub enum JoinToken {
-    /// Create a token, and print it, only this once. Any number of nodes can join with it, and each can read all data.
+    /// Create a token, and print it, only this once. Any number of nodes can join with it, and each gets the rights of its role.
     Create {
         /// Role with which nodes may join. Can be repeated. Default: all.
         #[arg(long, value_name = "ROLE", value_delimiter = ',')]

@@ -39,6 +39,8 @@ control:
     # Secret with the URL of a database. Default: SQLite, with backups in the bucket.
     secret: ""
     key: uri
+  # Secret of the type kubernetes.io/tls, with a certificate for your name of the API and the console. Not that of `clients`.
+  certificateSecret: ""
   storage: 2Gi
   storageClass: ""
   resources:

@@ -4,9 +4,9 @@ import base64
 import json
 import os
 import re
+import socket
 import ssl
 import subprocess
-import urllib.request
 from pathlib import Path
 
 import redis
@@ -147,8 +147,10 @@ def kubernetes_under_load():
     assert {node["zone"] for node in tenure("node list")["items"]} == {"zone1", "zone2", "zone3"}
     trust = ssl.create_default_context(cadata=get("-n tenure configmap tenure-ca")["data"]["ca.crt"])
     for pod in get("-n tenure pods -l apps.kubernetes.io/pod-index")["items"]:
-        url = f"https://{pod['status']['podIP']}:{pod['spec']['containers'][0]['ports'][0]['containerPort']}/metrics"
-        assert b"tenure_build_info" in urllib.request.urlopen(url, context=trust, timeout=10).read()
+        address = pod["status"]["podIP"], pod["spec"]["containers"][0]["ports"][0]["containerPort"]
+        with trust.wrap_socket(socket.create_connection(address, 10), server_hostname="metrics.tenure.internal") as port:
+            port.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
+            assert b"tenure_build_info" in port.makefile("rb").read()
 
     load, planned = Load(secret()["url"], secret()["ca.crt"]), {}
 

@@ -50,7 +50,7 @@ def three_machines(beforehand=":"):
     url, said = follow("Three machines", machines)
     assert has(said, "The log has 3 copies") and machines[0].voters() == ["log-1", "log-2", "log-3"]
     machines[0].wait_until_healthy()
-    return machines, url, machines[0].run("tenure ca show")
+    return machines, url, machines[0].run("tenure cluster ca shop")
 
 
 def join(machine, first, flags=""):
@@ -77,7 +77,7 @@ def one_machine_grows_and_shrinks():
     started = "systemctl show --property=MainPID 'tenure@*'"
     assert m1.run(started) == m1.run(f"tenure init >/dev/null 2>&1; {started}"), "a repeated init has restarted something"
     m1.run("tenure doctor", "the log has 1 copy", "has one copy")
-    load = Load(url, m1.run("tenure ca show"))
+    load = Load(url, m1.run("tenure cluster ca shop"))
     load.during("the only machine is lost and boots", lambda: (m1.lose(), m1.boot(), m1.wait_until_healthy()))
     refused_joins(m1, m2)
 
@@ -102,7 +102,7 @@ def one_machine_grows_and_shrinks():
     until("WAITAOF counts the new copies", lambda: load.client().execute_command("WAITAOF", 0, 1, 0) == [1, 1])
     load.check()
 
-    load = Load(url.replace(m1.address, HOST), m1.run("tenure ca show"))
+    load = Load(url.replace(m1.address, HOST), m1.run("tenure cluster ca shop"))
     m4.run(join(m4, m1), "3 copies")
     m2.refuses("tenure leave --yes", f"run tenure leave {m2.address} where tenure init has run")
     m1.refuses("tenure leave --yes", "runs the control plane")
@@ -321,6 +321,10 @@ def upgrade_and_rollback():
     assert not errors and set(versions().values()) == {new}
     assert {node["policy"] for node in m1.json("tenure node list")["items"]} == {"ACTIVE"}
     m1.run("tenure doctor; tenure cluster fork meanwhile --wait")
+    assert "SharedAuthority" in m1.run("tenure status --output json")
+    _, errors = load.during("the API gets its own CA", lambda: m1.run("tenure ca prepare api; tenure ca rotate api --wait"))
+    assert not errors and "SharedAuthority" not in m1.run("tenure status --output json")
+    assert m1.run("tenure ca show") != m1.run("tenure cluster ca shop") == ca_pem
     load.check()
 
 
@@ -355,6 +359,7 @@ def certificates_renew():
     load = Load(url, m1.run("cat both.pem"))
     without_error("the CA for clients is changed", lambda: m1.run(rotate))
     assert expiry(m1.run("cat new.pem")) and not has(m1.run("cat new.pem"), " ".join(ca_pem.split()))
+    without_error("the CA for the API is changed", lambda: m1.run("tenure ca prepare api; tenure ca rotate api --wait"))
     without_error("all processes restart", lambda: m1.run("tenure upgrade --all"))
     m1.run("tenure doctor")
     load.check()

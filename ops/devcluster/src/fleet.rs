@@ -65,13 +65,13 @@ impl Fleet {
 
     /// Addresses of `/metrics` in the order of the nodes, if enabled.
     pub fn metrics(&self) -> Vec<SocketAddr> {
-        self.metrics.values().map(Port::address).collect()
+        self.metrics.values().map(metrics_address).collect()
     }
 
     pub(crate) fn metrics_section(&self, node: NodeId) -> Option<MetricsSection> {
-        self.metrics
-            .get(&node)
-            .map(|port| MetricsSection { listen: port.address() })
+        self.metrics.get(&node).map(|port| MetricsSection {
+            listen: metrics_address(port),
+        })
     }
 
     /// Claims ports for the metrics of all nodes. Claims none if `ports` is `None`.
@@ -282,6 +282,11 @@ pub(crate) fn log_section(log: &BTreeMap<NodeId, SocketAddr>) -> BTreeMap<String
     log.iter()
         .map(|(node, address)| (node.get().to_string(), *address))
         .collect()
+}
+
+/// Returns the address of a port for metrics: the only one that its certificate has.
+fn metrics_address(port: &Port) -> SocketAddr {
+    (tenure_identity::METRICS_LOOPBACK, port.address().port()).into()
 }
 
 /// Section `[metrics]` of a node's configuration, limited to the settings used here. `ops/wiring` defines their

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use serde::Serialize;
-use tenure_identity::{Certificate, Credentials, Grant, Key, Name, Validity};
+use tenure_identity::{Certificate, Credentials, Grant, Key, METRICS_LOOPBACK, METRICS_NAME, Name, Validity};
 use tenure_program::atomic_file::{PRIVATE, PUBLIC, make_folder, replace};
 use tenure_types::{NodeId, NodeName, NodeRole, WallTime};
 use tenure_wire::control_v1::ServerCertificate;
@@ -75,9 +75,14 @@ impl Authority {
         Ok(Credentials::new(key, grant)?)
     }
 
-    /// Issues the credentials of a data node. Tests use them to access the log.
+    /// Issues the credentials of a data node.
     pub fn data_node(&self, node: NodeId) -> Result<Credentials> {
         self.issue(NodeRole::Data.node(node))
+    }
+
+    /// Issues the credentials of a control plane. Tests use them to access the log with all rights.
+    pub fn control_plane(&self) -> Result<Credentials> {
+        self.issue(Name::Control)
     }
 
     /// Issues a server certificate for clients on loopback.
@@ -90,7 +95,14 @@ impl Authority {
     }
 
     fn for_loopback(&self, key: &Key) -> Result<Certificate> {
-        let hosts = ["127.0.0.1", "::1", "localhost"].map(str::to_owned);
+        let hosts = [
+            "127.0.0.1",
+            "::1",
+            "localhost",
+            METRICS_NAME,
+            &METRICS_LOOPBACK.to_string(),
+        ]
+        .map(str::to_owned);
         Ok(self
             .0
             .issue_for_hosts(&hosts.into(), &key.public(), Self::validity()?)?)

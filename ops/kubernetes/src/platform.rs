@@ -1,5 +1,5 @@
 //! Client of the control plane.
-//! Guarantees that the token is sent only to a server of this platform. The authority for clients can be replaced at any time, so it is
+//! Guarantees that the token is sent only to a server of this platform. The authority for the API can be replaced at any time, so it is
 //! fetched from the port for nodes, whose server proves that it has the authority with which the platform began.
 
 use std::fs;

@@ -11,7 +11,8 @@ scrape_configs:
   - job_name: tenure
     scheme: https
     tls_config:
-      ca_file: "ca.pem" # ca_file of the control plane, or the output of tenure ca show
+      ca_file: "ca.pem" # the output of tenure ca show
+      server_name: metrics.tenure.internal # in the certificates of all processes
     # authorization: { type: Bearer, credentials_file: "metrics.token" } # if the processes have a token_file
     sample_limit: 200000 # a shard has 100 to 200 series
     http_sd_configs:

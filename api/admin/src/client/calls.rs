@@ -8,9 +8,9 @@ use crate::{
     ApiKey, AttachPlugin, AuditEntry, Authorities, ChangePassword, ClientCertificates, Cluster, ClusterChange,
     ClusterSettings, CreateApiKey, CreateCluster, CreateJoinToken, CreateTenant, CreateUser, DeletedCluster, DrainNode,
     Event, Failover, FreePorts, FreedPorts, JoinToken, Lease, List, LogGroups, Moves, NewApiKey, NewJoinToken, Node,
-    NodeCertificate, Operation, Plugin, PluginLogLine, PluginModule, Process, Rebalance, Restarts, RestingPort,
-    RotateAuthority, ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateTenant, UpdateUser, Upgrade, Usage,
-    UsageOptions, User, WhoAmI,
+    NodeCertificate, Operation, Plugin, PluginLogLine, PluginModule, PrepareAuthority, Process, Rebalance, Restarts,
+    RestingPort, RotateAuthority, ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateTenant, UpdateUser, Upgrade,
+    Usage, UsageOptions, User, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -487,8 +487,8 @@ pub fn get_authorities() -> Call<Authorities> {
 
 /// `POST /v1/admin/authorities/prepare`
 #[must_use]
-pub fn prepare_authority() -> Call<Authorities> {
-    post(Target::path(&["admin", "authorities", "prepare"]))
+pub fn prepare_authority(body: &PrepareAuthority) -> Call<Authorities> {
+    post(Target::path(&["admin", "authorities", "prepare"])).with_body(body)
 }
 
 /// `POST /v1/admin/authorities/rotate`

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use tenure_control_model::{Change, Expect, Identity, JoinToken, Revision, Write};
+use tenure_control_model::{Admission, Change, Expect, Identity, JoinToken, Revision, Write};
 use tenure_identity::{Certificate, Fingerprint, IdentityError, Name, PublicKey};
 use tenure_types::{Address, Host, NodeId, NodeName, NodeRole};
 use tenure_wire::control_v1::EnrolmentRequest;
@@ -118,7 +118,7 @@ pub(crate) fn decide(
     if name.role != role || ![0, name.id.get()].contains(&request.node) {
         return Err(Refusal::OtherNode(name));
     }
-    if view.has_left_quorum(name) {
+    if view.has_left_quorum(name) || known.is_some_and(|known| known.admission == Admission::Removed) {
         return Err(Refusal::LeftQuorum(name));
     }
     let held_until = held.as_ref().map(|held| held.not_after);
@@ -139,6 +139,11 @@ pub(crate) fn decide(
     let row = Identity {
         key_sha256,
         name,
+        admission: match (known, role) {
+            (Some(known), _) => known.admission,
+            (None, NodeRole::Snapshot) => Admission::Pending,
+            (None, NodeRole::Log | NodeRole::Data) => Admission::Member,
+        },
         address,
         expires_at: held_until.unwrap_or(grant.certificate.not_after),
         confirmed: match is_current {

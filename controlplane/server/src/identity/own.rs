@@ -38,6 +38,11 @@ impl OwnIdentity {
         &self.credentials
     }
 
+    /// Returns the authorities and identities from which the grant was made.
+    pub(crate) const fn world(&self) -> &World {
+        &self.known
+    }
+
     /// Replaces the grant if the database or the time requires it.
     pub(crate) fn follow(&mut self, world: &World, validity: Validity) -> Result<(), IdentityError> {
         let (held, known) = (self.credentials.grant(), identities(world));

@@ -1,6 +1,6 @@
-//! Operation that replaces a certificate authority, and the request that prepares it for clients.
+//! Operation that replaces a certificate authority, and the request that prepares it for clients or the API.
 //!
-//! 1. Everybody trusts the new authority. Nodes confirm that. For clients, the operator does, by starting the operation.
+//! 1. Everybody trusts the new authority. Nodes confirm that. For others, the operator does, by starting the operation.
 //! 2. It signs from now on, and all certificates are replaced.
 //! 3. The old one is no longer trusted.
 //!
@@ -13,9 +13,10 @@ use serde::{Deserialize, Serialize};
 use tenure_admin as api;
 use tenure_control_model::AuthorityState::{self, Active, Next, Previous, Retired};
 use tenure_control_model::{Authority, Change, ClusterId, ClusterState, Expect, Lock, Purpose, Role, World, Write};
+use tenure_identity::IdentityError;
 use tracing::error;
 
-use crate::identity::add_authority;
+use crate::identity::{active, add_authority};
 use crate::observed::{is_recent, since};
 use crate::processes::CONTROL_PLANE_TIMEOUT;
 use crate::service::{Answer, ApiError, Body, Call, Code, Decision, Reply, Request, Scope, Shape};
@@ -38,17 +39,24 @@ const NAMED_MAX: usize = 5;
 
 pub(crate) const PREPARE: Request = Request {
     name: "prepare_authority",
-    doc: "Creates the next certificate authority for clients.\n\n\
-          From now on, `ca_pem` has both the current and the next one. Give it to all clients, then rotate. Changes nothing if there is \
-          a next one already, or if a rotation has not ended.",
+    doc: "Creates the next certificate authority for clients, or for the API.\n\n\
+          From now on, `clients_ca_pem` or `ca_pem` has both the current and the next one. Give it to all who trust the current one, then \
+          rotate. Changes nothing if there is a next one already, or if a rotation has not ended.",
+    body: Body::Optional(Shape::of::<api::PrepareAuthority>()),
     replies: &[Reply::current::<api::Authorities>()],
     run: |call| Box::pin(call.decide(|view| prepare(call, view))),
     ..Request::change(Role::Admin, Scope::Platform)
 };
 
 fn prepare(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    call.read_nothing()?;
-    let change = with_next(view, Purpose::Clients)?;
+    let asked: api::PrepareAuthority = call.read()?;
+    let purpose = asked.purpose.map_or(Purpose::Clients, purpose);
+    let mut change = with_next(view, purpose)?;
+    if purpose == Purpose::Api && view.api_purpose() == Purpose::Clients {
+        // The one that signs for the API now becomes its own, so that a rotation can retire it.
+        let shared = active(view, Purpose::Clients).map_err(failed)?;
+        change = change.with(add_authority(&shared, Purpose::Api, Active, view.now));
+    }
     let answer = Answer::ok(&show::authorities(&view.after(&change)))?;
     Ok(Decision::new(change, answer))
 }
@@ -58,17 +66,27 @@ fn with_next(view: &View, purpose: Purpose) -> Result<Change, ApiError> {
     if view.trusted(purpose).count() > 1 {
         return Ok(Change::default());
     }
-    let authority = tenure_identity::Authority::generate(purpose.name()).map_err(|failed| {
-        error!(error = crate::error_chain(&failed), "cannot create an authority");
-        ApiError::internal()
-    })?;
+    let authority = tenure_identity::Authority::generate(purpose.name()).map_err(failed)?;
     Ok(add_authority(&authority, purpose, Next, view.now).into())
+}
+
+fn failed(error: IdentityError) -> ApiError {
+    error!(error = crate::error_chain(&error), "cannot create an authority");
+    ApiError::internal()
+}
+
+const fn purpose(asked: api::Purpose) -> Purpose {
+    match asked {
+        api::Purpose::Nodes => Purpose::Nodes,
+        api::Purpose::Clients => Purpose::Clients,
+        api::Purpose::Api => Purpose::Api,
+    }
 }
 
 pub(crate) const REQUEST: Request = Request {
     name: "rotate_authority",
     doc: "Replaces a certificate authority while everything serves.\n\n\
-          That for nodes concerns no client. That for clients must be prepared first: a client that does not trust the next one can open \
+          That for nodes concerns no client. The others must be prepared first: a client that does not trust the next one can open \
           no more connections.",
     body: Body::Json(Shape::of::<api::RotateAuthority>()),
     replies: &[Reply::started::<api::Operation>()],
@@ -78,14 +96,11 @@ pub(crate) const REQUEST: Request = Request {
 
 fn start(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let asked: api::RotateAuthority = call.read()?;
-    let purpose = match asked.purpose {
-        api::Purpose::Nodes => Purpose::Nodes,
-        api::Purpose::Clients if view.trusted(Purpose::Clients).count() > 1 => Purpose::Clients,
-        api::Purpose::Clients => {
-            let detail = "no client trusts another authority yet: prepare one, and give it to all clients";
-            return Err(ApiError::new(Code::NotPrepared, detail));
-        }
-    };
+    let purpose = purpose(asked.purpose);
+    if purpose != Purpose::Nodes && view.trusted(purpose).count() < 2 {
+        let detail = "nobody trusts another authority yet: prepare one, and give it to all who trust the current one";
+        return Err(ApiError::new(Code::NotPrepared, detail));
+    }
     let skips_silent = asked.skip_silent.unwrap_or(false);
     let operation = workflow::new(view, None, &RotateAuthority { purpose, skips_silent });
     let answer = Answer::json(202, &show::operation(view, &operation))?;
@@ -157,8 +172,8 @@ impl Workflow for RotateAuthority {
 impl RotateAuthority {
     /// Returns what a step waits for.
     fn obstacle(&self, view: &View, step: &str) -> Option<String> {
-        // Nodes learn of an authority for clients only by its certificates.
-        if self.purpose == Purpose::Clients && step == RETIRE {
+        // Nodes learn of another authority than theirs only by its certificates.
+        if self.purpose != Purpose::Nodes && step == RETIRE {
             return None;
         }
         let changed_at = view.authorities_for(self.purpose).map(|row| row.since).max()?;
@@ -173,7 +188,7 @@ impl RotateAuthority {
         if let Some(behind) = others.find(|row| !has_passed(row.seen_at)) {
             return Some(format!("waiting for {}", behind.name));
         }
-        if self.purpose == Purpose::Clients && step == TRUST {
+        if self.purpose != Purpose::Nodes && step == TRUST {
             return None;
         }
         let previous = view

@@ -67,7 +67,7 @@ impl Certificates {
         else {
             return false;
         };
-        if view.supplied.is_some() {
+        if view.supplied.clients.is_some() {
             return true;
         }
         let needed = (cluster.revision, hosts(view, cluster));

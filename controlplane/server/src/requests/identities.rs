@@ -23,7 +23,7 @@ const EXPIRES_IN_SECONDS_DEFAULT: u64 = 3600;
 pub(crate) const CREATE_TOKEN: Request = Request {
     name: "create_join_token",
     doc: "Creates a join token.\n\n\
-          Any number of nodes can join with it, and every node can read the data of all tenants. The response is the only one that \
+          Any number of nodes can join with it, and get the rights of their role, which can include the data of all tenants. The response is the only one that \
           contains the token.",
     body: Body::Optional(Shape::of::<CreateJoinToken>()),
     replies: &[Reply::of::<NewJoinToken>(201, "Created.")],

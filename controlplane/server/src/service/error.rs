@@ -68,7 +68,7 @@ codes! {
     NeedsClusterMode = "needs-cluster-mode", 409, "only a cluster in cluster mode can be resharded";
     SlotsCrossed = "slots-crossed", 409, "the application does not fit cluster mode";
     RotationInProgress = "rotation-in-progress", 409, "the cluster has two passwords already";
-    NotPrepared = "not-prepared", 409, "there is no next authority for clients";
+    NotPrepared = "not-prepared", 409, "there is no next authority";
     NotInstalled = "not-installed", 409, "the machines do not have the same version installed";
     Unhealthy = "unhealthy", 409, "the platform has a problem";
     NotAReplica = "not-a-replica", 409, "the node has no live replica";

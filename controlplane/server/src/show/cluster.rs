@@ -1,7 +1,7 @@
 //! Response bodies for clusters.
 
 use tenure_admin as api;
-use tenure_control_model::{Cluster, ClusterState, DeletedCluster, Phase};
+use tenure_control_model::{Cluster, ClusterState, DeletedCluster, Phase, Purpose};
 use tenure_types::{Allowed, User, WallTime};
 
 use super::conditions::conditions;
@@ -68,9 +68,9 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
 
 /// Returns the authorities that applications have to trust, in PEM format. `None` for the public ones.
 pub(crate) fn trusted_by_clients(view: &View) -> Option<String> {
-    match &view.supplied {
+    match &view.supplied.clients {
         Some(supplied) => supplied.authorities_pem.clone(),
-        None => Some(ca_pem(view, None)),
+        None => Some(ca_pem(view, &view.supplied, &[Purpose::Clients])),
     }
 }
 

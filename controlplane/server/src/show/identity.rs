@@ -44,6 +44,7 @@ pub(crate) fn authorities(view: &View) -> api::Authorities {
             purpose: match row.purpose {
                 Purpose::Nodes => api::Purpose::Nodes,
                 Purpose::Clients => api::Purpose::Clients,
+                Purpose::Api => api::Purpose::Api,
             },
             state: match row.state {
                 AuthorityState::Next => api::AuthorityState::Next,
@@ -59,8 +60,10 @@ pub(crate) fn authorities(view: &View) -> api::Authorities {
         items: view
             .trusted(Purpose::Nodes)
             .chain(view.trusted(Purpose::Clients))
+            .chain(view.trusted(Purpose::Api))
             .filter_map(show)
             .collect(),
-        ca_pem: ca_pem(view, view.supplied.as_deref()),
+        ca_pem: ca_pem(view, &view.supplied, &[Purpose::Api]),
+        clients_ca_pem: Some(ca_pem(view, &view.supplied, &[Purpose::Clients])),
     }
 }

@@ -112,7 +112,8 @@ mod tests {
         let failing = "Failing: shard 0001: the object store does not answer";
         assert_eq!(describe(&world, &observed, 0), failing);
         (world.object_store, world.snapshotters[0].store) = (Some("one".to_owned()), Some("two".to_owned()));
-        let elsewhere = "OtherStore: snapshotter 1 writes to another object store than the one that holds the snapshots: \"two\", not \"one\"";
+        let elsewhere =
+            "OtherStore: snapshotter 1 writes to another object store than the one that holds the snapshots: \"two\"";
         assert_eq!(describe(&world, &observed, 0), elsewhere);
         world.snapshotters.push(snapshotter(2));
         assert_eq!(describe(&world, &observed, 0), failing, "another works");

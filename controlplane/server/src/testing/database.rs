@@ -64,7 +64,7 @@ pub(crate) fn shared(store: Arc<dyn Store>, log: Arc<dyn Log>, clock: Arc<dyn Cl
         waits: |name| name == b"BLPOP",
         history: Arc::default(),
         wake: Arc::new(Notify::new()),
-        supplied: watch::channel(None).1,
+        supplied: watch::Sender::default().subscribe(),
         options: Arc::new(Options::default()),
         metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
         allocations: Arc::default(),

@@ -1,7 +1,7 @@
 //! Rules for authorities, the keys of nodes, and join tokens.
 
 use tenure_control_model::{
-    Authority, AuthorityState, Expect, Identity, JoinToken, JoinTokenId, Purpose, Revision, Write,
+    Admission, Authority, AuthorityState, Expect, Identity, JoinToken, JoinTokenId, Purpose, Revision, Write,
 };
 use tenure_types::{NodeId, NodeRole};
 
@@ -14,6 +14,7 @@ pub async fn a_name_has_one_key_and_a_purpose_one_active_authority(under_test: &
     let identity = |key, revoked_at| Identity {
         key_sha256: [key; 32],
         name: NodeRole::Log.node(NodeId::new(2)),
+        admission: Admission::Removed,
         address: "log.test:1".parse().ok(),
         expires_at: at(3),
         confirmed: 4,
@@ -22,7 +23,7 @@ pub async fn a_name_has_one_key_and_a_purpose_one_active_authority(under_test: &
         revision: Revision::FIRST,
     };
     let authority = |hash, state| Authority {
-        purpose: Purpose::Nodes,
+        purpose: Purpose::Api,
         sha256: [hash; 32],
         state,
         certificate_pem: "certificate".to_owned(),
@@ -39,7 +40,7 @@ pub async fn a_name_has_one_key_and_a_purpose_one_active_authority(under_test: &
         let second = Write::PutIdentity(identity(1, None), Expect::Absent);
         assert_conflict(store.apply(single(second)).await, "the key of log-2");
         let second = Write::PutAuthority(authority(1, AuthorityState::Active), Expect::Absent);
-        assert_conflict(store.apply(single(second)).await, "the authority for nodes");
+        assert_conflict(store.apply(single(second)).await, "the authority for api");
         let retired = Write::PutAuthority(authority(number, AuthorityState::Retired), changed);
         apply(
             &store,

@@ -1,21 +1,19 @@
 //! Probe of a log group: renews, appends and reads as a shard does, over the same connections.
 //! All nodes share one stream in each group, as the same owner. Its records depend only on their positions, so the log takes a second
-//! append at a position for a resend, and commits it all the same. No node leaves a stream behind. No snapshotter is told of the stream,
+//! append at a position for a resend, and commits it all the same. The control plane creates the stream. No snapshotter is told of it,
 //! so nothing is archived, and the probe trims it itself.
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use tenure_log::{
-    Append, AppendVerdict, CallError, Create, Description, Draft, EngineVersion, Fence, Log, Renew, StreamPoint, Trim,
-    Unknown,
+    Append, AppendVerdict, CallError, Description, Draft, EngineVersion, Fence, Log, Renew, StreamPoint, Trim, Unknown,
 };
 use tenure_tenant::Batches;
-use tenure_types::{Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId, WallTime};
+use tenure_types::{Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, WallTime};
 
 use super::step;
 
 // Nodes of all versions have to agree on these, and on the records.
-const TENANT: TenantId = TenantId::new(0);
 const OWNER: Owner = Owner::new(
     NodeId::new(0),
     Incarnation::new(u64::from_be_bytes(*b"probe v1")).unwrap(),
@@ -24,10 +22,12 @@ const OWNER: Owner = Owner::new(
 /// Number of records from which the stream is trimmed.
 const RECORDS_MAX: u64 = 64;
 
-/// Commits a record, and reads it back. Writes nothing to a log that has no room.
+/// Commits a record, and reads it back. Writes nothing to a log that has no room, or before the stream exists.
 pub(super) async fn write_and_read(log: &dyn Log, group: GroupId, lease: LeaseLength) -> Result<(), String> {
     let (stream, incarnation, under_lease) = (StreamId::probe(group), OWNER.incarnation, true);
-    let (before, epoch) = own(log, stream, lease).await?;
+    let Some((before, epoch)) = own(log, stream, lease).await? else {
+        return Ok(());
+    };
     let renewals = log.renew(vec![Renew {
         stream,
         epoch,
@@ -90,28 +90,25 @@ pub(super) async fn write_and_read(log: &dyn Log, group: GroupId, lease: LeaseLe
     Ok(())
 }
 
-/// Returns the stream with the epoch of the probes. Creates and fences it at first, and fences it again after a recovery of the log.
-async fn own(log: &dyn Log, stream: StreamId, lease: LeaseLength) -> Result<(Description, Epoch), String> {
-    let describe = || {
-        step("asking the leader", async {
-            only(log.describe(vec![stream])).await?.outcome
-        })
+/// Returns the stream with the epoch of the probes, if it exists. Fences it at first, and again after a recovery of the log.
+async fn own(log: &dyn Log, stream: StreamId, lease: LeaseLength) -> Result<Option<(Description, Epoch)>, String> {
+    let describing = async { only(log.describe(vec![stream])).await?.outcome };
+    let Some(status) = step("asking the leader", describing).await? else {
+        return Ok(None);
     };
-    let mut status = describe().await?;
-    if status.is_none() {
-        step("committing a write", log.create(Create::new(stream, TENANT))).await?;
-        status = describe().await?;
-    }
-    let described = status.ok_or("the stream of the probe was deleted")?.description;
+    let described = status.description;
     if let Some(current) = described
         .ownership
         .filter(|current| current.owner == OWNER && !current.released)
     {
-        return Ok((described, current.epoch));
+        return Ok(Some((described, current.epoch)));
     }
     let last = described.ownership.map_or(Epoch::NONE, |current| current.epoch);
     let fence = Fence::by_control_plane(stream, last, OWNER, lease);
-    Ok((described, step("beginning an epoch", log.fence(fence)).await?.epoch))
+    Ok(Some((
+        described,
+        step("beginning an epoch", log.fence(fence)).await?.epoch,
+    )))
 }
 
 async fn only<T>(mut answers: impl Stream<Item = T> + Unpin) -> Result<T, Unknown> {
@@ -123,7 +120,8 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use tenure_log::{ManualClock, MemoryLog, MemoryOptions};
+    use tenure_log::{Create, ManualClock, MemoryLog, MemoryOptions};
+    use tenure_types::TenantId;
 
     use super::*;
     use tenure_tenant::testing::FaultyLog;
@@ -131,13 +129,22 @@ mod tests {
     const GROUP: GroupId = GroupId::new(0);
     const LEASE: LeaseLength = LeaseLength::from_millis(1200).unwrap();
 
-    fn log() -> MemoryLog {
-        MemoryLog::new(Arc::new(ManualClock::new()), MemoryOptions::default())
+    async fn log() -> MemoryLog {
+        let log = MemoryLog::new(Arc::new(ManualClock::new()), MemoryOptions::default());
+        assert_eq!(
+            write_and_read(&log, GROUP, LEASE).await,
+            Ok(()),
+            "a new platform has no problem"
+        );
+        log.create(Create::new(StreamId::probe(GROUP), TenantId::new(0)))
+            .await
+            .unwrap();
+        log
     }
 
     #[tokio::test(start_paused = true)]
     async fn nodes_share_a_stream_that_stays_short_and_survives_a_recovery_of_the_log() {
-        let log = log();
+        let log = log().await;
         let distant = FaultyLog::distant(log.clone(), Duration::from_millis(300));
         for round in 0..3 * RECORDS_MAX {
             if round == 100 {
@@ -146,7 +153,7 @@ mod tests {
             let probe = || write_and_read(&distant, GROUP, LEASE);
             assert_eq!(tokio::join!(probe(), probe()), (Ok(()), Ok(())));
         }
-        let (described, _) = own(&log, StreamId::probe(GROUP), LEASE).await.unwrap();
+        let (described, _) = own(&log, StreamId::probe(GROUP), LEASE).await.unwrap().unwrap();
         assert_eq!(Lsn::count(described.tail), 3 * RECORDS_MAX, "both wrote the same");
         assert!(Lsn::count(described.trim) >= 2 * RECORDS_MAX, "{described:?}");
     }
@@ -160,12 +167,12 @@ mod tests {
             (|log| log.refuse_for(Duration::MAX), "asking the leader fails"),
         ];
         for (fault, expected) in faults {
-            let log = log();
+            let log = log().await;
             fault(&log);
             let reason = write_and_read(&log, GROUP, LEASE).await.unwrap_err();
             assert!(reason.starts_with(expected), "{reason}");
             let owned = own(&log, StreamId::probe(GROUP), LEASE).await;
-            assert_eq!(owned.ok().and_then(|(described, _)| described.tail), None);
+            assert_eq!(owned.ok().flatten().and_then(|(described, _)| described.tail), None);
         }
     }
 }

@@ -38,8 +38,8 @@ pub(super) enum Broken {
     /// The log refused a fence permanently.
     #[error("the log refused to grant an epoch")]
     NoEpoch(#[source] FenceRefused),
-    /// The log refused to create the stream.
-    #[error("the log refused to create the stream")]
+    /// The stream was deleted, or belongs to another tenant.
+    #[error("the log has no stream for the shard")]
     NoStream(#[source] CreateRefused),
     /// The stream has reached its maximum length.
     #[error("the stream has no positions left")]

@@ -22,7 +22,7 @@ use super::readers::shed_readers;
 use super::renew::receive_renewals;
 use super::sleep::{sleep_due, track_wakeups, wake};
 use super::succession::watch_switch;
-use super::take_over::{create, take_over};
+use super::take_over::{await_stream, take_over};
 use super::{Replica, State};
 use crate::error_chain;
 use crate::frontend::Change;
@@ -79,7 +79,7 @@ async fn live(replica: Rc<Replica>, mut stop: watch::Receiver<bool>) {
 
 async fn run_until_retired(replica: &Rc<Replica>, mut stop: watch::Receiver<bool>) -> Result<(), Broken> {
     tokio::select! {
-        // Check retirement first: the stream of a retired shard must not be recreated.
+        // Check retirement first: the stream of a retired shard may be deleted.
         biased;
         () = replica.retired() => replica.redirect_clients(),
         lived = run_until_broken(replica, stop.clone()) => match lived {
@@ -96,7 +96,7 @@ async fn run_until_broken(replica: &Rc<Replica>, mut stop: watch::Receiver<bool>
     // The stream of a resting shard already exists.
     if !replica.phase().is_resting() {
         tokio::select! {
-            created = create(replica) => created?,
+            exists = await_stream(replica) => exists?,
             () = stopped(&mut stop) => return Ok(()),
         }
     }

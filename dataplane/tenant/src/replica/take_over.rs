@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use tenure_log::{CallError, Create, CreateRefused, Fence, FenceRefused, Granted, Nomination, Reply, StreamStatus};
+use tenure_log::{CallError, Create, CreateRefused, Fence, FenceRefused, Granted, Nomination, StreamStatus, Unknown};
 use tenure_ownership::life::Event;
 use tenure_ownership::nominate::{self, Candidate, Decision, Takeover};
 use tenure_types::BootTime;
@@ -18,8 +18,12 @@ use crate::layout::ShardLayout;
 /// for longer outages.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Pause before another attempt to create a stream while the log group is full.
-const PAUSE_WHILE_FULL: Duration = Duration::from_secs(10);
+/// Time after which a missing stream is reported, and the pause between attempts from then on.
+const STREAM_DUE_AFTER: Duration = Duration::from_secs(5);
+const PAUSE_WHILE_OVERDUE: Duration = Duration::from_secs(1);
+
+const NO_STREAM: &str =
+    "the log does not have its stream: the control plane has not created it yet, or the log has lost it";
 
 /// Poll interval during a handover.
 const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -32,29 +36,43 @@ pub(super) struct TakenEpoch {
     pub(super) granted_at: BootTime,
 }
 
-/// Creates the stream unless it exists.
-pub(super) async fn create(replica: &Replica) -> Result<(), Broken> {
-    loop {
-        let create = || {
-            replica.services.log.create(Create {
-                stream: replica.stream(),
-                tenant: replica.cluster().tenant,
-                restore_window: replica.config.restore_window,
-            })
-        };
-        match settle(replica, create).await {
-            Err(refused @ CreateRefused::GroupFull) => {
-                warn!(?replica, %refused, "the log group has no capacity for the stream yet, retrying");
-                tokio::time::sleep(PAUSE_WHILE_FULL).await;
-            }
+/// Waits until the control plane has created the stream. The create of a data node only asks for that, and unlike a description it tells a
+/// deleted stream from a new one.
+pub(super) async fn await_stream(replica: &Replica) -> Result<(), Broken> {
+    let create = Create {
+        stream: replica.stream(),
+        tenant: replica.cluster().tenant,
+        restore_window: replica.config.restore_window,
+    };
+    let (began, mut is_overdue) = (replica.clock().boot(), false);
+    let outcome = loop {
+        let answer = replica.services.log.create(create).await;
+        replica
+            .health
+            .awaits_log
+            .set(matches!(answer, Err(CallError::Unknown(_))));
+        match answer {
+            Ok(()) => break Ok(()),
             // The restore window was changed from or to 0. The snapshotter archives records whatever the stream says.
-            Err(refused @ CreateRefused::AlreadyExists { tenant, .. }) if tenant == replica.cluster().tenant => {
-                debug!(?replica, %refused, "using the existing stream, which has other settings");
-                return Ok(());
+            Err(CallError::Refused(CreateRefused::AlreadyExists { tenant, .. })) if tenant == create.tenant => {
+                break Ok(());
             }
-            settled => return settled.map_err(Broken::NoStream),
+            // A log node of 0.1.0 would have created it.
+            Err(CallError::Unknown(Unknown::Denied) | CallError::Refused(CreateRefused::GroupFull)) => {
+                is_overdue = replica.clock().boot().elapsed_since(began) >= STREAM_DUE_AFTER;
+                if is_overdue && replica.reporting.note_trouble(Some(NO_STREAM.to_owned())) {
+                    warn!(?replica, "the log does not have the stream");
+                }
+            }
+            Err(CallError::Refused(refused)) => break Err(Broken::NoStream(refused)),
+            Err(CallError::Unknown(unknown)) => debug!(?replica, %unknown, "unknown whether the stream exists"),
         }
+        tokio::time::sleep(if is_overdue { PAUSE_WHILE_OVERDUE } else { PAUSE }).await;
+    };
+    if is_overdue {
+        replica.reporting.note_trouble(None);
     }
+    outcome
 }
 
 /// Fences the stream. Returns `None` if another replica won, if the owner has written meanwhile, or if the outcome is unknown. If the
@@ -93,23 +111,6 @@ pub(super) async fn take_over(replica: &Replica, takeover: Takeover) -> Result<O
             warn!(?replica, %unknown, "unknown whether the shard was taken over");
             Ok(None)
         }
-    }
-}
-
-/// Repeats a call until its outcome is known.
-async fn settle<T, R>(replica: &Replica, call: impl Fn() -> Reply<T, R>) -> Result<T, R> {
-    loop {
-        let answer = call().await;
-        replica
-            .health
-            .awaits_log
-            .set(matches!(answer, Err(CallError::Unknown(_))));
-        match answer {
-            Ok(answer) => return Ok(answer),
-            Err(CallError::Refused(refused)) => return Err(refused),
-            Err(CallError::Unknown(unknown)) => debug!(?replica, %unknown, "unknown outcome, retrying"),
-        }
-        tokio::time::sleep(PAUSE).await;
     }
 }
 

@@ -266,7 +266,7 @@ impl Calls {
                 self.others.extend(again.then_some(id));
                 NodeRole::NotLeader { hint }
             }
-            Unknown::Busy | Unknown::TimedOut { .. } | Unknown::Disconnected | Unknown::Discarded => {
+            Unknown::Busy | Unknown::TimedOut { .. } | Unknown::Disconnected | Unknown::Discarded | Unknown::Denied => {
                 self.paused.extend(again.then_some((later(now, PAUSE), id)));
                 NodeRole::Unknown
             }
@@ -289,7 +289,8 @@ impl Calls {
         let Some(mut call) = self.open.remove(&id) else {
             return false;
         };
-        let Stage::Sent { again: Some(again), .. } = call.stage else {
+        // Rights change rarely, so the caller decides when to repeat a call that was denied.
+        let (Stage::Sent { again: Some(again), .. }, false) = (call.stage, why == Unknown::Denied) else {
             call.reply_to.unknown(why);
             return false;
         };

@@ -199,7 +199,7 @@ impl<Q: Query> QueryTask<Q> {
             Unknown::Busy | Unknown::Discarded => return search.stay(),
             Unknown::NoLeader { hint } => hint,
             // The node may be cut off from the others.
-            Unknown::TimedOut { .. } | Unknown::Disconnected => None,
+            Unknown::TimedOut { .. } | Unknown::Disconnected | Unknown::Denied => None,
         };
         nodes.suspect_change(hint);
         search.refused(hint)

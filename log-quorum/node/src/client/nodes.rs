@@ -75,7 +75,7 @@ impl Nodes {
 
     /// Whether nodes may be learned although none answers.
     pub(super) fn learns_announced(&self) -> bool {
-        self.learns && self.transport.is_authenticated()
+        self.learns && self.transport.credentials().is_some()
     }
 
     /// Adds the nodes that have announced an address.

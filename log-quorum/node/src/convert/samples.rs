@@ -46,6 +46,7 @@ pub(super) fn unknowns() -> impl Iterator<Item = Unknown> {
             hint: Some(NodeId::new(2)),
         },
         Unknown::Discarded,
+        Unknown::Denied,
         Unknown::TimedOut {
             after: Duration::from_millis(1500),
         },

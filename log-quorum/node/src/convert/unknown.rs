@@ -19,6 +19,7 @@ pub(crate) fn unknown_from_wire(unknown: &wire::Unknown) -> Unknown {
         Some(Why::TimedOut(wire::TimedOut { after_millis })) => Unknown::TimedOut {
             after: Duration::from_millis(after_millis),
         },
+        Some(Why::Denied(wire::Denied {})) => Unknown::Denied,
         Some(Why::Discarded(wire::Discarded {})) | None => Unknown::Discarded,
     }
 }
@@ -34,6 +35,7 @@ pub(crate) fn unknown_to_wire(unknown: Unknown) -> wire::Unknown {
         Unknown::TimedOut { after } => Why::TimedOut(wire::TimedOut {
             after_millis: u64::try_from(after.as_millis()).unwrap_or(u64::MAX),
         }),
+        Unknown::Denied => Why::Denied(wire::Denied {}),
         Unknown::Disconnected | Unknown::Discarded => Why::Discarded(wire::Discarded {}),
     };
     wire::Unknown { why: Some(why) }

@@ -1,4 +1,4 @@
-//! Service for data nodes and the control plane.
+//! Service for data nodes, snapshotters and the control plane. Each call is checked against the `rights` of its caller.
 //! Calls of one connection reach their group in order, except for trims. A caller that does not read its answers, or
 //! exceeds the limit for calls in flight, delays only itself. A tail sends only the requested batches.
 
@@ -6,12 +6,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::stream::{BoxStream, StreamExt};
+use tenure_identity::Credentials;
 use tenure_log::Credit;
 use tenure_log_protocol::{Answer, Call, Unsettled};
 use tenure_types::{Lsn, StreamId};
 use tenure_wire::log_v1 as wire;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::rights::{Peer, Rights};
 use crate::convert;
 use crate::generated::log_server::Log;
 use crate::group::Group;
@@ -40,9 +42,15 @@ pub(crate) struct LogService {
     pub verifier: Verifier,
     /// Announcements of all log nodes.
     pub announcements: Announcements,
+    /// Credentials of this node. Without any, as in a simulation, callers have all rights.
+    pub credentials: Option<Credentials>,
 }
 
 impl LogService {
+    fn peer<T>(&self, request: &Request<T>) -> Peer {
+        Peer::of(request, self.credentials.as_ref())
+    }
+
     fn group(&self, id: u32) -> Result<&Group, Status> {
         let group = usize::try_from(id).ok().and_then(|index| self.groups.get(index));
         group.ok_or_else(|| no_group(id, self.groups.len()))
@@ -74,18 +82,18 @@ impl Log for LogService {
         &self,
         request: Request<Streaming<wire::SubmitRequest>>,
     ) -> Result<Response<Self::SubmitStream>, Status> {
-        let mut inbound = request.into_inner();
+        let (peer, mut inbound) = (self.peer(&request), request.into_inner());
         let Some(first) = inbound.message().await? else {
             return Ok(Response::new(futures::stream::empty().boxed()));
         };
         let group = self.group(first.group)?.clone();
         let answers = Answers::default();
-        tokio::spawn(submit_all(group, first, inbound, answers.clone()));
+        tokio::spawn(submit_all(peer, group, first, inbound, answers.clone()));
         Ok(Response::new(sent(answers)))
     }
 
     async fn renew(&self, request: Request<wire::RenewRequest>) -> Result<Response<wire::RenewResponse>, Status> {
-        let request = request.into_inner();
+        let (peer, request) = (self.peer(&request), request.into_inner());
         bounded(request.renews.len())?;
         if request.zone.len() > ZONE_BYTES_MAX {
             let message = format!("the name of the zone has more than {ZONE_BYTES_MAX} bytes");
@@ -95,6 +103,9 @@ impl Log for LogService {
         let renews: Result<Vec<_>, _> = request.renews.iter().map(convert::renew_from_wire).collect();
         let renews = renews.map_err(bad_message)?;
         of_group(request.group, renews.iter().map(|renew| renew.stream))?;
+        peer.check("renewal", |rights| {
+            renews.iter().all(|renew| rights.may_own(renew.stream))
+        })?;
         let outcomes = group.renew(&renews, &request.zone).await;
         let answers = outcomes.iter().map(convert::renew_outcome_to_wire).collect();
         Ok(Response::new(wire::RenewResponse { answers }))
@@ -104,6 +115,7 @@ impl Log for LogService {
         &self,
         request: Request<wire::DescribeRequest>,
     ) -> Result<Response<wire::DescribeResponse>, Status> {
+        self.peer(&request).check("description", Rights::may_describe)?;
         let request = request.into_inner();
         bounded(request.streams.len())?;
         let group = self.group(request.group)?;
@@ -115,7 +127,7 @@ impl Log for LogService {
     }
 
     async fn tail(&self, request: Request<Streaming<wire::TailRequest>>) -> Result<Response<Self::TailStream>, Status> {
-        let mut inbound = request.into_inner();
+        let (peer, mut inbound) = (self.peer(&request), request.into_inner());
         let Some(first) = inbound.message().await? else {
             return Ok(Response::new(futures::stream::empty().boxed()));
         };
@@ -124,11 +136,14 @@ impl Log for LogService {
             .ok_or_else(|| Status::invalid_argument("the first message has no open"))?;
         let from = Lsn::new(open.from).ok_or_else(|| Status::invalid_argument("positions begin at 1"))?;
         let stream = StreamId::from_bits(open.stream);
+        peer.check("read", |rights| rights.may_tail(stream))?;
         let reader = self.group(stream.group().get())?.tail(stream, from);
         Ok(Response::new(tailed(reader, inbound)))
     }
 
-    async fn verify(&self, _request: Request<wire::VerifyRequest>) -> Result<Response<Self::VerifyStream>, Status> {
+    async fn verify(&self, request: Request<wire::VerifyRequest>) -> Result<Response<Self::VerifyStream>, Status> {
+        self.peer(&request)
+            .check("verification", |rights| rights == Rights::ControlPlane)?;
         self.verifier.verify(&self.groups).map(Response::new)
     }
 
@@ -159,6 +174,7 @@ impl Log for LogService {
 
 /// Submits the calls of a caller to their group until the caller ends the stream.
 async fn submit_all(
+    peer: Peer,
     group: Group,
     first: wire::SubmitRequest,
     mut inbound: Streaming<wire::SubmitRequest>,
@@ -167,7 +183,7 @@ async fn submit_all(
     let group_id = first.group;
     let mut request = first;
     let why = loop {
-        if let Err(status) = submit_each(&group, group_id, request, &answers).await {
+        if let Err(status) = submit_each(&peer, &group, group_id, request, &answers).await {
             break Err(status);
         }
         match inbound.message().await {
@@ -180,6 +196,7 @@ async fn submit_all(
 }
 
 async fn submit_each(
+    peer: &Peer,
     group: &Group,
     group_id: u32,
     request: wire::SubmitRequest,
@@ -202,6 +219,17 @@ async fn submit_each(
             return Ok(());
         }
         let responder = answers.responder(submission.number, prost::Message::encoded_len(&call));
+        // A denial is an answer, because the end of the stream would hit the other calls in it.
+        if let Call::Create(create) = &judged
+            && matches!(peer.rights(), Rights::DataNode(_))
+        {
+            group.repeat_create(*create, responder);
+            continue;
+        }
+        if peer.check("change", |rights| rights.may_submit(&judged)).is_err() {
+            group.deny(responder);
+            continue;
+        }
         match (malformed(&judged), judged) {
             // Not logged, because every node would store it and read it again at every start.
             (Some(malformed), _) => responder.answer(malformed),

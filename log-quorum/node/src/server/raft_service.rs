@@ -236,6 +236,9 @@ impl Raft for RaftService {
         &self,
         request: Request<wire::RaftHelloRequest>,
     ) -> Result<Response<wire::RaftHelloResponse>, Status> {
+        if !self.proof.is_log_node(request.extensions()) {
+            return Err(Status::permission_denied("only a log node may call this"));
+        }
         if request.into_inner().quorum[..] != self.here.quorum.get().to_be_bytes()[..] {
             return Err(refused(Rejection::OtherQuorum {
                 quorum: self.here.quorum,

@@ -143,7 +143,7 @@ fn hint_of_code(problem: &Problem) -> &'static str {
         ("rotation-in-progress", _) => {
             "--finish keeps the new password, --abort the old one; tenure user has --finish-rotation and --abort-rotation"
         }
-        ("not-prepared", _) => "tenure ca prepare prints what clients have to trust",
+        ("not-prepared", _) => "tenure ca prepare clients, or tenure ca prepare api, prints what has to be trusted",
         ("not-installed", _) => "install the same package on all machines; tenure machine list shows what they have",
         ("unhealthy", _) => "tenure doctor says what to do; or add --ignore REASON",
         ("own-key", _) => "revoke it with another key that has at least the same role",

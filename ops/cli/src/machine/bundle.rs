@@ -177,12 +177,10 @@ fn of_platform(client: &ApiClient) -> Vec<Entry> {
         let (Some(name), Some(address)) = (target.labels.get("instance"), target.targets.first()) else {
             continue;
         };
-        let request = client
-            .agent()
-            .get(format!("https://{address}/metrics"))
-            .config()
-            .timeout_global(Some(std::time::Duration::from_secs(5)));
-        let text = request.build().call().and_then(|response| {
+        let response = client
+            .metrics_ports()
+            .get(address, None, std::time::Duration::from_secs(5));
+        let text = response.and_then(|response| {
             response
                 .into_body()
                 .with_config()

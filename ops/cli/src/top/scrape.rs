@@ -13,11 +13,10 @@ use tenure_program::failure::{DEFECT, Failure, OrHint};
 use tenure_program::machine_clock::MachineClock;
 use tenure_program::printable::printable;
 use tenure_types::Clock;
-use ureq::Agent;
 
 use super::samples;
 use super::view::{Process, View};
-use crate::api_client::ApiClient;
+use crate::api_client::{ApiClient, MetricsPorts};
 
 /// Timeout of a scrape. A data node responds after a second if one of its threads is busy.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,7 +28,7 @@ const BODY_BYTES_MAX: u64 = 64 << 20;
 /// Scraper for all processes of the platform.
 pub(super) struct Scraper {
     control: ApiClient,
-    agent: Agent,
+    ports: MetricsPorts,
     metrics_token: Option<String>,
     targets: Vec<ScrapeTarget>,
     /// Last scrape of each address.
@@ -44,7 +43,7 @@ impl Scraper {
     pub(super) fn new(control: ApiClient, metrics_token_file: Option<&Path>) -> Result<Self, Failure> {
         Ok(Self {
             targets: control.send(calls::scrape_targets())?,
-            agent: control.agent(),
+            ports: control.metrics_ports(),
             control: control.with_timeout(RESPONSE_TIMEOUT),
             metrics_token: metrics_token_file.map(read_token).transpose()?,
             scrapes: BTreeMap::new(),
@@ -100,7 +99,7 @@ impl Scraper {
     /// Scrapes one process. The error is the reason why it does not respond.
     fn scrape_one(&self, target: &ScrapeTarget) -> Result<Scrape, String> {
         let address = address(target);
-        match self.get(&format!("https://{address}/metrics")) {
+        match self.get(address) {
             Ok((200, text)) => Ok((Instant::now(), text)),
             Ok((401, _)) => Err(format!("{address} needs a token: set --metrics-token-file")),
             Ok((status, _)) => Err(format!("{address} responds with status {status}")),
@@ -109,13 +108,8 @@ impl Scraper {
     }
 
     /// Returns the status and the body of a response.
-    fn get(&self, url: &str) -> anyhow::Result<(u16, String)> {
-        let mut request = self.agent.get(url);
-        if let Some(token) = &self.metrics_token {
-            request = request.header("Authorization", format!("Bearer {token}"));
-        }
-        let request = request.config().timeout_global(Some(RESPONSE_TIMEOUT)).build();
-        let mut answer = match request.call() {
+    fn get(&self, address: &str) -> anyhow::Result<(u16, String)> {
+        let mut answer = match self.ports.get(address, self.metrics_token.as_deref(), RESPONSE_TIMEOUT) {
             Err(ureq::Error::Timeout(_)) => bail!("no response in {RESPONSE_TIMEOUT:?}"),
             Err(ureq::Error::Io(error)) => return Err(error.into()),
             answer => answer?,

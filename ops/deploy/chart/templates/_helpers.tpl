@@ -71,6 +71,9 @@ clients:
   {{- if .Values.clients.certificateSecret }}
   certificate: { chain_file: /etc/tenure/clients/tls.crt, key_file: /etc/tenure/clients/tls.key }
   {{- end }}
+{{- if .Values.control.certificateSecret }}
+api_certificate: { chain_file: /etc/tenure/api/tls.crt, key_file: /etc/tenure/api/tls.key }
+{{- end }}
 {{- end }}
 
 {{- define "tenure.config.log" -}}

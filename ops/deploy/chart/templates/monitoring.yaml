@@ -13,6 +13,7 @@ spec:
       interval: 15s
       tlsConfig:
         ca: { configMap: { name: {{ .Release.Name }}-ca, key: ca.crt } }
+        serverName: metrics.tenure.internal
       # The labels that the dashboards and the alerts use. The number of a log node need not be that of its pod.
       relabelings:
         - { targetLabel: job, replacement: tenure }

@@ -94,6 +94,9 @@ spec:
         {{- if and $isControl $.Values.clients.certificateSecret }}
         - { name: clients, secret: { secretName: {{ $.Values.clients.certificateSecret }}, defaultMode: 0440 } }
         {{- end }}
+        {{- if and $isControl $.Values.control.certificateSecret }}
+        - { name: api, secret: { secretName: {{ $.Values.control.certificateSecret }}, defaultMode: 0440 } }
+        {{- end }}
         {{- if $postgres }}
         - { name: state, emptyDir: {} }
         {{- end }}
@@ -162,6 +165,9 @@ volumeMounts:
   - { name: secrets, mountPath: /etc/tenure/{{ ternary "secrets" "join" (eq $role "control") }}, readOnly: true }
   {{- if and (eq $role "control") $values.clients.certificateSecret }}
   - { name: clients, mountPath: /etc/tenure/clients, readOnly: true }
+  {{- end }}
+  {{- if and (eq $role "control") $values.control.certificateSecret }}
+  - { name: api, mountPath: /etc/tenure/api, readOnly: true }
   {{- end }}
   {{- if and (has $role (list "log" "data")) $values.placement.zoneLabel }}
   - { name: zone, mountPath: /run/zone, readOnly: true }

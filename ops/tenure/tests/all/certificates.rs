@@ -61,14 +61,15 @@ async fn renew_and_rotate_under_load(name: &'static str, certificate_seconds: u6
         ..Shape::default()
     };
     let mut plane = Plane::start(name, shape).await;
-    let old = plane.tenure("ca show");
-    plane.tenure("ca prepare");
+    let old = plane.tenure("ca show clients");
+    plane.tenure("ca prepare clients");
+    plane.tenure("ca prepare api");
     let mut shop = plane.create("shop", 1);
     let mut open = shop.connection_to(shop.addresses[0]).await.unwrap();
     let load = Load::start(&shop).await;
     load.reset_statistics();
     wait_for_renewals(&plane, renewals).await;
-    for authority in ["nodes", "clients"] {
+    for authority in ["nodes", "clients", "api"] {
         plane.shell.succeeds(&["ca", "rotate", authority, "--wait"]);
         load.wait_for_writes(20).await;
     }
@@ -81,7 +82,7 @@ async fn renew_and_rotate_under_load(name: &'static str, certificate_seconds: u6
     plane.data.restart(primary).await.unwrap();
     load.wait_for_writes(20).await;
     load.check(name).await;
-    shop.ca_pem = plane.tenure("ca show");
+    shop.ca_pem = plane.tenure("ca show clients");
     write_keys(&shop.client().await, 0..1).await;
     shop.ca_pem = old;
     let refused = shop.connection_to(shop.addresses[0]).await.unwrap_err().to_string();
@@ -89,7 +90,7 @@ async fn renew_and_rotate_under_load(name: &'static str, certificate_seconds: u6
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_authorities_are_replaced_without_an_error_at_a_client() {
+async fn all_authorities_are_replaced_without_an_error_at_a_client() {
     renew_and_rotate_under_load("rotation", 90 * DAY.as_secs(), 0).await;
 }
 

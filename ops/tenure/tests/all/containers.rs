@@ -149,7 +149,7 @@ async fn a_platform_forms_by_itself_and_heals_when_volumes_are_lost() {
     )
     .await;
     let welcome = Welcome {
-        ca_pem: fs::read_to_string(pods.path("1/ca.pem")).unwrap(),
+        ca_pem: shell.succeeds(&["ca", "show"]),
         ..Welcome::default()
     };
     assert_eq!(answer.unwrap().outcome, Some(Outcome::Welcome(welcome)));

@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::support::fixed_cluster::FixedCluster;
 use crate::support::nodes_service::{NodesService, Received};
 use crate::support::server;
 use crate::support::wait::TIMEOUT;
@@ -98,6 +99,7 @@ async fn a_data_node_serves_its_desired_state_also_after_a_restart() {
         ..LogNodesOptions::new(env!("CARGO_BIN_EXE_tenure"), folder.path())
     };
     let log = LogNodes::start(log).await.unwrap();
+    FixedCluster::new(1, 0).create_streams(&log).await;
     let (nobody, control, shard) = (Port::claim().unwrap(), Port::claim().unwrap(), Port::claim().unwrap());
     let node_folder = configure(folder.path(), &log, &[nobody.address(), control.address()]);
     let mut service = NodesService::start(log.authority(), control.address());

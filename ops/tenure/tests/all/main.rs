@@ -52,6 +52,7 @@ mod quotas;
 mod releases;
 mod replica_reads;
 mod resharding;
+mod roles;
 mod schemathesis;
 mod scripts;
 mod server_data;

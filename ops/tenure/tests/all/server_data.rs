@@ -45,6 +45,7 @@ async fn data_nodes_become_ready_and_stop_cleanly() {
     let folder = tempfile::tempdir().unwrap();
     let log = LogNodes::start(log_options(folder.path())).await.unwrap();
     let (mut nodes, _) = data_nodes(folder.path(), &log).await;
+    FixedCluster::new(1, 1).create_streams(&log).await;
     nodes.launch_all().unwrap();
     nodes.wait_all_ready().await.unwrap();
     for node in nodes.nodes() {
@@ -65,7 +66,7 @@ async fn a_node_without_a_log_stops_cleanly() {
 }
 
 #[tokio::test]
-async fn a_node_is_not_ready_before_the_log_is_available() {
+async fn a_node_is_not_ready_before_the_log_is_available_and_has_its_streams() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = LogNodes::prepare(log_options(folder.path())).await.unwrap();
     let (mut nodes, address) = data_nodes(folder.path(), &log).await;
@@ -75,6 +76,16 @@ async fn a_node_is_not_ready_before_the_log_is_available() {
     until_true("it listens", async || TcpStream::connect(address).await.is_ok()).await;
     assert_eq!(nodes.process(NODE).unwrap().state(), State::Starting);
     log.launch_all().unwrap();
+    // The node can't create the stream itself.
+    let output = nodes.process(NODE).unwrap().output().to_owned();
+    until_true("the node says what it waits for", async || {
+        fs::read_to_string(&output)
+            .unwrap()
+            .contains("the log does not have the stream")
+    })
+    .await;
+    assert_eq!(nodes.process(NODE).unwrap().state(), State::Starting);
+    FixedCluster::new(1, 1).create_streams(&log).await;
     nodes.wait_ready(NODE).await.unwrap();
 }
 

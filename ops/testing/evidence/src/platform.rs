@@ -35,8 +35,6 @@ const CLUSTER: &str = "demo";
 const SHARD: &str = "0001";
 /// Key of a string that shows whether a replica follows.
 const MARKER: &str = "marker";
-/// Node ID for clients of the log that belong to no data node.
-const OBSERVER: NodeId = NodeId::new(99);
 
 /// Whether connections between processes can be interrupted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -255,7 +253,7 @@ pub(crate) fn log_client_over(dial: Arc<dyn Dial>, log: &LogNodes, nodes: &[Node
         connect: Duration::from_secs(1),
         silence: Duration::from_secs(1),
     };
-    let transport = Transport::new(dial, Some(log.authority().data_node(OBSERVER)?), patience);
+    let transport = Transport::new(dial, Some(log.authority().control_plane()?), patience);
     let address = |id: &NodeId| {
         Ok(NodeAddress {
             id: *id,

@@ -1,4 +1,4 @@
-//! Files about the trust of clients: the certificate that the operator supplies, and the file with the authorities to trust.
+//! Files about the trust of clients: the certificates that the operator supplies, and the file with the authorities to trust.
 //! Guarantees that both follow changes without a restart. Supplied files that don't fit together are ignored: they may be half replaced.
 
 use std::fs;
@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use serde::Deserialize;
-use tenure_control_model::World;
-use tenure_control_server::ca_pem;
+use tenure_control_model::{Purpose, World};
+use tenure_control_server::{SuppliedCertificates, ca_pem};
 use tenure_identity::Supplied;
 use tenure_program::atomic_file::{PUBLIC, replace};
 use tenure_program::failure::{Failure, OrHint};
@@ -24,11 +24,11 @@ use super::config::Config;
 /// Interval between two reads of the supplied files.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Section `[clients.certificate]`: PEM files, which may be replaced at any time.
+/// Section `[clients.certificate]` or `[api_certificate]`: PEM files, which may be replaced at any time.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SuppliedFiles {
-    /// Certificate for all clusters and for the API, followed by its intermediate certificates. No default. Since 0.1.
+    /// Certificate, followed by its intermediate certificates. No default. Since 0.1.
     chain_file: PathBuf,
     /// Its private key. No default. Since 0.1.
     key_file: PathBuf,
@@ -47,21 +47,43 @@ impl SuppliedFiles {
         }
     }
 
-    fn read(&self) -> anyhow::Result<Arc<Supplied>> {
+    fn read(&self, section: &str) -> anyhow::Result<Arc<Supplied>> {
         let read = |path: &Path| fs::read_to_string(path).with_context(|| format!("could not read {}", path.display()));
         let authorities = self.authority_file.as_deref().map(read).transpose()?;
         let supplied = Supplied::from_pem(&read(&self.chain_file)?, &read(&self.key_file)?, authorities.as_deref());
-        Ok(Arc::new(
-            supplied.context("the files under [clients.certificate] cannot be used")?,
-        ))
+        Ok(Arc::new(supplied.with_context(|| {
+            format!("the files under [{section}] cannot be used")
+        })?))
+    }
+}
+
+/// Both sections.
+struct Sections {
+    clients: Option<SuppliedFiles>,
+    api: Option<SuppliedFiles>,
+}
+
+impl Sections {
+    fn read(&self) -> anyhow::Result<SuppliedCertificates> {
+        let read = |files: &Option<SuppliedFiles>, section| files.as_ref().map(|files| files.read(section)).transpose();
+        let (clients, api) = (
+            read(&self.clients, "clients.certificate")?,
+            read(&self.api, "api_certificate")?,
+        );
+        if let (Some(clients), Some(api)) = (&clients, &api)
+            && clients.certificate.key == api.certificate.key
+        {
+            bail!("[api_certificate] needs a key of its own: all data nodes get that of [clients.certificate]");
+        }
+        Ok(SuppliedCertificates { clients, api })
     }
 }
 
 /// Current contents of these files.
 pub(super) struct ClientTrust {
-    files: Option<SuppliedFiles>,
+    files: Sections,
     ca_file: PathBuf,
-    pub(super) supplied: watch::Sender<Option<Arc<Supplied>>>,
+    pub(super) supplied: watch::Sender<SuppliedCertificates>,
     pub(super) ca_pem: watch::Sender<String>,
     /// Content of `ca_file`.
     written: String,
@@ -70,11 +92,14 @@ pub(super) struct ClientTrust {
 impl ClientTrust {
     /// Reads the supplied files, and writes `ca_file`.
     pub(super) fn open(config: &Config, world: &World) -> Result<Self, Failure> {
-        let (files, ca_file) = (config.clients.certificate.clone(), config.ca_path());
-        let supplied = files.as_ref().map(SuppliedFiles::read).transpose();
+        let files = Sections {
+            clients: config.clients.certificate.clone(),
+            api: config.api_certificate.clone(),
+        };
+        let (supplied, ca_file) = (files.read(), config.ca_path());
         let supplied =
             supplied.or_hint("chain_file needs the certificate first, and key_file its key, both in PEM format")?;
-        let written = ca_pem(world, supplied.as_deref());
+        let written = ca_pem(world, &supplied, &[Purpose::Clients, Purpose::Api]);
         replace(&ca_file, &written, PUBLIC).or_hint("check ca_file, and that this user may write in its folder")?;
         Ok(Self {
             files,
@@ -95,7 +120,7 @@ impl ClientTrust {
             };
             let error = updated.err().map(|error| format!("{error:#}")).unwrap_or_default();
             if !error.is_empty() && error != last_error {
-                warn!(error, "keeping the certificate for clients, and ca_file, as they are");
+                warn!(error, "keeping the supplied certificates, and ca_file, as they are");
             }
             (self, last_error) = (this, error);
         }
@@ -107,17 +132,18 @@ impl ClientTrust {
             replace(&self.ca_file, &pem, PUBLIC)?;
             self.written = pem;
         }
-        let Some(new) = self.files.as_ref().map(SuppliedFiles::read).transpose()? else {
-            return Ok(());
-        };
+        let (known, new) = (self.supplied.borrow().clone(), self.files.read()?);
         let content = |supplied: &Supplied| (supplied.fingerprint, supplied.authorities_pem.clone());
-        if self.supplied.borrow().as_deref().map(content) != Some(content(&new)) {
-            info!(
-                expires_at = timestamp::text(new.certificate.not_after),
-                "read a new certificate for clients"
-            );
-            self.supplied.send_replace(Some(new));
+        for (purpose, known, new) in [("clients", &known.clients, &new.clients), ("api", &known.api, &new.api)] {
+            if let Some(new) = new
+                .as_deref()
+                .filter(|new| known.as_deref().map(content) != Some(content(new)))
+            {
+                let expires_at = timestamp::text(new.certificate.not_after);
+                info!(purpose, expires_at, "read a new supplied certificate");
+            }
         }
+        self.supplied.send_replace(new);
         Ok(())
     }
 }

@@ -37,7 +37,7 @@ pub(super) struct ClientsText {
     load_balancers: Vec<NetworkText>,
     /// IP address that keepalived moves between the machines. Only `tenure join` and `tenure doctor` use it. Default none. Since 0.1.
     floating_ip: Option<IpAddr>,
-    /// Your own certificate for all clusters and the API. Default: certificates from the authority for clients. Since 0.1.
+    /// Your own certificate for all clusters. Default: certificates from the authority for clients. Since 0.1.
     pub(super) certificate: Option<SuppliedFiles>,
 }
 

@@ -15,6 +15,7 @@ use tenure_program::failure::Failure;
 use tenure_program::settings;
 use tenure_types::Quota;
 
+use super::client_trust::SuppliedFiles;
 use super::clients::ClientsText;
 use super::secrets;
 use crate::log_client::LogNode;
@@ -35,7 +36,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   hosts = ["127.0.0.1"]                 # IP addresses and DNS names in its certificate, if not those above
   log_format = "text"                   # or "json"
   # database = "postgres://tenure@db.example.com/tenure"   # for several control planes. Default: SQLite in data_dir
-  # ca_file = "ca.pem"                  # is written: what users of the API have to trust. Default: in data_dir
+  # ca_file = "ca.pem"                  # is written: the CAs of the API and of the clusters. Default: in data_dir
   # recovery_key_file = "recovery.key"  # encrypts the backups. Default: created in data_dir
   # secrets_dir = "secrets"             # from tenure server secrets. Default: the first start creates its own
 
@@ -59,10 +60,12 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   # domain = "svc.cluster.local"        # certificates of clusters also have the name CLUSTER.TENANT.DOMAIN
   # load_balancers = ["10.0.1.0/24"]    # may name their clients by the PROXY protocol
 
-  # [clients.certificate]               # your own certificate for all clusters and the API
+  # [clients.certificate]               # your own certificate for all clusters
   # chain_file = "fullchain.pem"
   # key_file = "privkey.pem"
   # authority_file = "company-ca.pem"   # unless it is a public one
+
+  # [api_certificate]                   # your own certificate for the API and the console: the same keys, other files
 
   [metrics]                             # port for Prometheus, with TLS. Default: no metrics
   listen = "0.0.0.0:7402"
@@ -118,9 +121,11 @@ pub struct Config {
     /// Format of the log: `text` for people, `json` for machines. Default text. Since 0.1.
     #[serde(default)]
     pub(super) log_format: LogFormat,
-    /// File to which the control plane writes what users of the API and Prometheus have to trust, whenever that changes. Default `ca.pem` in
-    /// `data_dir`. Since 0.1.
+    /// File to which the control plane writes the authorities for the API and for clients, whenever they change. For programs on its own
+    /// machine; give others the output of `tenure ca show`. Default `ca.pem` in `data_dir`. Since 0.1.
     ca_file: Option<PathBuf>,
+    /// Your own certificate for the API and the console, for the names that it has. Default: one from the authority for the API. Since 0.2.
+    pub(super) api_certificate: Option<SuppliedFiles>,
     /// First authority for nodes. Copied to the database at the first start, and not read again. Default: a new one. Since 0.1.
     pub(super) authority: Option<AuthorityFiles>,
     /// Folder that `tenure server secrets` has written. It replaces `[authority]` and `recovery_key_file`, and its tokens are stored at the
@@ -243,7 +248,7 @@ impl Config {
         let folder = path.parent().unwrap_or(Path::new(""));
         self.recovery_key_file = self.recovery_key_file.map(|file| folder.join(file));
         self.ca_file = self.ca_file.map(|file| folder.join(file));
-        if let Some(files) = &mut self.clients.certificate {
+        for files in self.clients.certificate.iter_mut().chain(&mut self.api_certificate) {
             files.start_at(folder);
         }
         if let Some(snapshots) = &mut self.snapshots {

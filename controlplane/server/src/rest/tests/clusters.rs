@@ -31,7 +31,11 @@ async fn a_cluster_is_placed_at_once_and_started_by_an_operation() {
     assert_eq!(created.body["cluster"]["state"], "CREATING");
     assert_eq!(
         created.body["cluster"]["ca_pem"],
-        crate::ca_pem(&platform.world().await, None)
+        crate::ca_pem(
+            &platform.world().await,
+            &Default::default(),
+            &[tenure_control_model::Purpose::Clients]
+        )
     );
     assert_eq!(created.body["cluster"]["endpoints"].as_array().unwrap().len(), 9);
     assert!(!created.text.contains(PASSWORD));

@@ -123,7 +123,7 @@ async fn every_operation_ends_right_if_the_control_plane_dies_at_each_step() {
     finish!("POST", format!("{SHOP}/snapshots"), null);
     finish!("POST", "/v1/admin/log-groups/verify", null);
     finish!("POST", "/v1/admin/authorities/rotate", {"purpose": "nodes", "skip_silent": true});
-    assert_eq!(dying.fleet.world().await.authorities.len(), 3);
+    assert_eq!(dying.fleet.world().await.authorities.len(), 4);
 
     push(&dying.fleet, "ratelimit", "1.0.0").await;
     dying.finish(attach(&dying.fleet, "ratelimit", "1.0.0").await).await;

@@ -5,13 +5,14 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use serde_json::{Value, json};
 use tenure_control_model::{
     Change, NodePolicy, NodeReport, Phase, Replica, ReplicaSeen, ReplicaState, Shard, ShardId, Stage, Standing,
     StreamSeen, World, Write,
 };
 use tenure_control_store::{Store, StoreError};
-use tenure_types::{Clock, Epoch, NodeId};
+use tenure_types::{Clock, Epoch, NodeId, StreamId};
 use tokio::sync::watch;
 
 use super::platform::{CLUSTERS, PASSWORD, Reply, TestPlatform, owner_of};
@@ -80,6 +81,12 @@ impl Fleet {
         let body = json!({"name": name, "password": PASSWORD, "tls": false, "shards": shards, "replicas": replicas, "memory_bytes": mib << 20});
         let reply = self.post(CLUSTERS, &body).await;
         assert_eq!(self.finish(&reply).await["state"], "SUCCEEDED");
+    }
+
+    /// Whether the log has a stream.
+    pub(super) async fn has_stream(&self, stream: StreamId) -> bool {
+        let answer = self.shared.log.describe(vec![stream]).next().await;
+        answer.unwrap().outcome.unwrap().is_some()
     }
 
     /// Loses all that the control plane has in memory.

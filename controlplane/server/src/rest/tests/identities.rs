@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tenure_control_model::Purpose;
-use tenure_identity::{Authority, Certificate, Grant, JoinToken, Key, Settings, Supplied};
+use tenure_control_model::{AuthorityState, Expect, Purpose, Snapshotter, Write};
+use tenure_identity::{Authority, Certificate, Grant, JoinToken, Key, METRICS_NAME, Settings, Supplied};
 use tenure_log::LogMember;
 use tenure_types::{Clock, NodeId, NodeRole};
 use tenure_wire::control_v1::{EnrolmentRequest, Visit};
@@ -214,6 +214,143 @@ async fn a_node_renews_with_its_key_however_late_unless_it_was_removed() {
         joined(&fleet, "snapshot", 0).await.grant().log_addresses[&NodeId::new(4)].to_string(),
         "log-4.test:7411"
     );
+    // Also while a control plane does not know the members.
+    super::fleet::reconcilers(&fleet.shared).pass().await.unwrap();
+    fleet
+        .observed
+        .send_modify(|observed| Arc::make_mut(observed).newest_log_member = None);
+    assert!(matches!(other.enrol(&fleet).await, Err(Refusal::LeftQuorum(_))));
+    for (role, refuses_it) in [("data", true), ("snapshot", true), ("log", false)] {
+        let revoked = joined(&fleet, role, 50).await.grant().revoked.clone();
+        assert_eq!(
+            revoked.contains(&other.key.public().fingerprint()),
+            refuses_it,
+            "{role}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_node_whose_key_is_unknown_is_refused_by_its_name_until_that_joins_again() {
+    let fleet = Fleet::new().await;
+    let (mut log, name) = (joined(&fleet, "log", 1).await, NodeRole::Data.node(NodeId::new(3)));
+    let key = Key::generate().unwrap().public().fingerprint();
+    fleet.delete("/v1/admin/certificates/data-3").await;
+    log.enrol(&fleet).await.unwrap();
+    assert!(log.grant().revokes(name.into(), key));
+    joined(&fleet, "data", 3).await;
+    log.enrol(&fleet).await.unwrap();
+    assert!(!log.grant().revokes(name.into(), key));
+}
+
+#[tokio::test]
+async fn a_snapshotter_is_admitted_to_the_log_once_its_own_key_has_shown_the_object_store() {
+    let mut fleet = Fleet::new().await;
+    let (mut log, id) = (joined(&fleet, "log", 1).await, NodeId::new(7));
+    fleet
+        .shared
+        .store
+        .apply(Write::PutObjectStore("one".to_owned()).into())
+        .await
+        .unwrap();
+    let mut is_admitted_after = async |fleet: &mut Fleet, store: Option<&str>| {
+        fleet.second().await;
+        let report = Snapshotter {
+            store: store.map(str::to_owned),
+            seen_at: fleet.clock.wall(),
+            ..crate::testing::snapshotter(id.get())
+        };
+        let reason = crate::snapshots::refusal(&fleet.world().await, &report);
+        assert!(!reason.unwrap_or_default().contains("\"one\""), "the name is its proof");
+        fleet
+            .shared
+            .store
+            .apply(Write::PutSnapshotter(report).into())
+            .await
+            .unwrap();
+        fleet.second().await;
+        log.enrol(fleet).await.unwrap();
+        log.grant().admits_snapshotter(id)
+    };
+    joined(&fleet, "snapshot", id.get()).await;
+    for (store, is_admitted) in [
+        (None, false),
+        (Some("two"), false),
+        (Some("one"), true),
+        (None, true),
+        (Some("one"), true),
+    ] {
+        assert_eq!(is_admitted_after(&mut fleet, store).await, is_admitted, "{store:?}");
+    }
+    fleet.delete("/v1/admin/certificates/snapshot-7").await;
+    joined(&fleet, "snapshot", id.get()).await;
+    assert!(
+        !is_admitted_after(&mut fleet, None).await,
+        "the last report was from the old key"
+    );
+}
+
+/// Whether a user of the API would accept a certificate of the node or of a cluster for a host.
+async fn passes_as_api(fleet: &Fleet, node: &Node) -> [bool; 2] {
+    let authorities = fleet.get("/v1/admin/authorities").await;
+    let trusted = Certificate::all_in(authorities.body["ca_pem"].as_str().unwrap()).unwrap();
+    let of_node = node.grant().public_certificate.clone().unwrap();
+    assert_eq!(of_node.lacks(&[METRICS_NAME.to_owned()].into()), None);
+    assert!(
+        trusted.iter().any(|authority| of_node.claims_issuer(authority)),
+        "Prometheus trusts it"
+    );
+    [(of_node, "10.0.0.1"), (cluster_certificate(fleet).await, "127.0.0.1")].map(|(held, host)| {
+        held.lacks(&[host.to_owned()].into()).is_none() && trusted.iter().any(|authority| held.claims_issuer(authority))
+    })
+}
+
+#[tokio::test]
+async fn no_certificate_that_a_node_has_passes_as_that_of_the_api() {
+    let fleet = with_cluster().await;
+    assert_eq!(passes_as_api(&fleet, &joined(&fleet, "log", 1).await).await, [false; 2]);
+    let (public, key) = (Authority::generate("a company").unwrap(), Key::generate().unwrap());
+    let validity = fleet.shared.options.validity(fleet.clock.wall());
+    let issued = public.issue_for_hosts(&["127.0.0.1".to_owned()].into(), &key.public(), validity);
+    let pem = public.certificate().to_string();
+    let supplied = Supplied::from_pem(&issued.unwrap().to_string(), &key.to_pem(), Some(&pem)).unwrap();
+    fleet.supplied.send_modify(|all| all.clients = Some(Arc::new(supplied)));
+    assert!(fleet.supplied.borrow().shown_by_api(&fleet.world().await).is_none());
+    let authorities = fleet.get("/v1/admin/authorities").await.body;
+    let has_it = |field: &str| authorities[field].as_str().unwrap().contains(&pem);
+    assert_eq!((has_it("ca_pem"), has_it("clients_ca_pem")), (false, true));
+}
+
+#[tokio::test]
+async fn an_older_platform_keeps_its_certificates_until_the_authority_for_the_api_is_replaced() {
+    let mut fleet = with_cluster().await;
+    let mut own = fleet
+        .world()
+        .await
+        .authority(Purpose::Api, AuthorityState::Active)
+        .unwrap()
+        .clone();
+    own.state = AuthorityState::Retired;
+    let without = Write::PutAuthority(own.clone(), Expect::Revision(own.revision));
+    fleet.shared.store.apply(without.into()).await.unwrap();
+    let (mut node, api) = (joined(&fleet, "log", 1).await, json!({"purpose": "api"}));
+    let before = cluster_certificate(&fleet).await;
+    assert_eq!(fleet.post(ROTATE, &api).await.is(), (409, "not-prepared"));
+    for _ in 0..2 {
+        node.enrol(&fleet).await.unwrap();
+        assert_eq!(passes_as_api(&fleet, &node).await, [true; 2]);
+        assert_eq!(findings(&fleet).await, ["SharedAuthority"]);
+        assert_eq!(fleet.post("/v1/admin/authorities/prepare", &api).await.is(), (200, ""));
+    }
+    let rotation = fleet.post(ROTATE, &api).await;
+    while fleet.detail_after(1, &rotation).await != "ended" {
+        node.enrol(&fleet).await.unwrap();
+    }
+    assert_eq!(passes_as_api(&fleet, &node).await, [false; 2]);
+    assert_eq!(
+        (findings(&fleet).await.len(), cluster_certificate(&fleet).await),
+        (0, before)
+    );
 }
 
 #[tokio::test]
@@ -352,7 +489,7 @@ async fn clusters_get_each_certificate_that_the_operator_supplies() {
             .issue_for_hosts(&BTreeSet::from([host.to_owned()]), &key.public(), validity)
             .unwrap();
         let supplied = Supplied::from_pem(&issued.to_string(), &key.to_pem(), None).unwrap();
-        fleet.supplied.send_replace(Some(Arc::new(supplied)));
+        fleet.supplied.send_modify(|all| all.clients = Some(Arc::new(supplied)));
         fleet.second().await;
         assert_eq!(cluster_certificate(&fleet).await, issued);
         assert_eq!(findings(&fleet).await, expected);
@@ -360,7 +497,7 @@ async fn clusters_get_each_certificate_that_the_operator_supplies() {
     assert_eq!(fleet.get(&format!("{CLUSTERS}/shop")).await.body.get("ca_pem"), None);
     fleet.clock.advance(80 * DAY);
     assert_eq!(findings(&fleet).await, ["SuppliedCertificateExpires"]);
-    fleet.supplied.send_replace(None);
+    fleet.supplied.send_modify(|all| all.clients = None);
     fleet.second().await;
     assert!(!cluster_certificate(&fleet).await.claims_issuer(public.certificate()));
 }

@@ -41,7 +41,7 @@ pub(super) struct TestPlatform {
     pub(super) log: Arc<MemoryLog>,
     pub(super) observed: watch::Sender<Arc<Observed>>,
     pub(super) backups: watch::Sender<crate::BackupState>,
-    pub(super) supplied: watch::Sender<Option<Arc<tenure_identity::Supplied>>>,
+    pub(super) supplied: watch::Sender<crate::SuppliedCertificates>,
     pub(super) shared: Shared,
     pub(super) router: Router,
     pub(super) rest: Rest,

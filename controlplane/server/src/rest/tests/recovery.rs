@@ -9,8 +9,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use tenure_control_model::{Change, Expect, Plugin, Recalled, Recovery, Shard, StreamSeen, World, Write};
 use tenure_control_store::{Counter, Store};
-use tenure_log::{Create, Log};
-use tenure_types::{Clock, NodeId, TenantId, Timeline};
+use tenure_types::{Clock, NodeId, Timeline};
 use tenure_wire::control_v1 as wire;
 use tokio::sync::watch;
 
@@ -316,7 +315,6 @@ async fn no_generation_begins_after_a_start_until_a_node_has_connected() {
 async fn a_control_plane_from_before_a_recovery_deletes_no_stream() {
     let (mut fleet, backup) = with_shop(1).await;
     let stream = backup.shards[0].stream;
-    fleet.log.create(Create::new(stream, TenantId::new(1))).await.unwrap();
     for timeline in [1, 2] {
         assert_eq!(
             is_superseded(&*fleet.log, Timeline::new(timeline - 1)).await,
@@ -336,11 +334,7 @@ async fn a_control_plane_from_before_a_recovery_deletes_no_stream() {
     }
     let deleting = fleet.delete(SHOP).await;
     assert_eq!(fleet.detail_after(20, &deleting).await, "the log does not answer");
-    fleet
-        .log
-        .create(Create::new(stream, TenantId::new(1)))
-        .await
-        .expect("the stream was not deleted");
+    assert!(fleet.has_stream(stream).await);
 }
 
 /// Takes the backup in the middle of operations, and lets one node answer with a state from in between.

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tenure_control_model::{Expect, Phase, Shard, SlotRange, Write};
-use tenure_log::{Create, Log};
-use tenure_types::{Clock, StreamId, TenantId, WallTime};
+use tenure_types::{Clock, StreamId, WallTime};
 
 use super::fleet::Fleet;
 use super::platform::{CLUSTERS, MIB, PASSWORD, Reply, SHOP};
@@ -272,13 +271,9 @@ async fn a_switch_waits_for_the_plugins_of_new_replicas_and_a_move_does_for_a_wh
 async fn parents_are_retired_only_when_every_child_has_a_snapshot() {
     let mut fleet = Fleet::with_two_shards().await;
     let old = fleet.world().await.shards[0].clone();
-    fleet
-        .log
-        .create(Create::new(old.stream, TenantId::new(1)))
-        .await
-        .unwrap();
     fleet.begin_resharding(4).await;
     fleet.until_saving().await;
+    assert!(fleet.has_stream(old.stream).await);
     fleet.restart_control();
     fleet.step(false).await;
     let world = fleet.world().await;
@@ -298,14 +293,7 @@ async fn parents_are_retired_only_when_every_child_has_a_snapshot() {
     fleet.step(true).await;
     fleet.pass(Duration::ZERO).await;
     assert_eq!(fleet.names().await, "0003 0004 0005 0006");
-    assert!(
-        fleet
-            .log
-            .create(Create::new(old.stream, TenantId::new(1)))
-            .await
-            .is_err(),
-        "the stream is deleted"
-    );
+    assert!(!fleet.has_stream(old.stream).await);
     let hosted = desired(&fleet.world().await, old.preferred).clusters.remove(0);
     assert_eq!(
         (hosted.shards.len(), hosted.retired.len(), hosted.resharding),

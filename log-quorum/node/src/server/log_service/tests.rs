@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use prometheus::Registry;
-use tenure_identity::Credentials;
+use tenure_identity::{Credentials, Name};
 use tenure_log::{
     Append, Chain, Create, DiskReport, Draft, EngineVersion, Fence, Log as _, ManualClock, TAIL_BATCH_PAYLOAD_BYTES_MAX,
 };
@@ -23,9 +23,11 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::generated::log_client::LogClient;
-use crate::transport::tests::credentials;
+use crate::transport::tests::{credentials, credentials_of};
 use crate::transport::{Accept, CATCHING_UP, Dial, Io, Timeouts, Transport};
 use crate::{Bootstrap, ClientOptions, LogNode, Member, NodeAddress, NodeOptions, Profile, QuorumLog, drive_by_thread};
+
+mod rights;
 
 const NODE: NodeId = NodeId::new(1);
 const STREAM: StreamId = StreamId::new(GroupId::new(0), 1);
@@ -123,7 +125,7 @@ impl AsyncWrite for End {
 /// Environment shared by the node and its callers.
 struct World {
     port: mpsc::UnboundedSender<End>,
-    /// `None` disables TLS.
+    /// Credentials of the node. `None` disables TLS.
     credentials: Option<Credentials>,
     seen: Arc<Seen>,
     registry: Registry,
@@ -131,7 +133,13 @@ struct World {
 }
 
 impl World {
+    /// Returns connections of a control plane.
     fn transport(&self, reads_bytes_max: usize) -> Transport {
+        let credentials = self.credentials.as_ref().map(|_| credentials_of(Name::Control));
+        self.transport_of(credentials, reads_bytes_max)
+    }
+
+    fn transport_of(&self, credentials: Option<Credentials>, reads_bytes_max: usize) -> Transport {
         let timeouts = Timeouts {
             connect: BOUND,
             silence: BOUND,
@@ -141,23 +149,27 @@ impl World {
             seen: Arc::clone(&self.seen),
             reads_bytes_max,
         };
-        Transport::new(Arc::new(dial), self.credentials.clone(), timeouts)
+        Transport::new(Arc::new(dial), credentials, timeouts)
     }
 
-    /// Creates a stream and writes large records to it.
-    async fn write(&self) -> QuorumLog {
+    fn client(transport: Transport, call_deadline: Duration) -> QuorumLog {
         let address = NodeAddress {
             id: NODE,
             address: "log:1".to_owned(),
         };
         let runtime = tokio::runtime::Handle::current();
         let options = ClientOptions {
-            call_deadline: BOUND,
+            call_deadline,
             // Looking for other nodes would open another connection.
             learns_nodes: false,
             ..ClientOptions::default()
         };
-        let log = QuorumLog::new(self.transport(usize::MAX), vec![address], options, &runtime).unwrap();
+        QuorumLog::new(transport, vec![address], options, &runtime).unwrap()
+    }
+
+    /// Creates a stream and writes large records to it.
+    async fn write(&self) -> QuorumLog {
+        let log = Self::client(self.transport(usize::MAX), BOUND);
         let create = Create::new(STREAM, TenantId::new(1));
         log.create(create).await.unwrap();
         let incarnation = Incarnation::new(9).unwrap();
@@ -230,7 +242,13 @@ async fn beside_a_node(credentials: Option<Credentials>, test: impl AsyncFnOnce(
     };
     let drive = drive_by_thread(Scheduling::Ordinary, Box::new(|error| unreachable!("{error}")));
     let (disk, clock) = (Arc::new(disk), Arc::new(ManualClock::new()));
-    let starting = LogNode::start(options, disk, clock, world.transport(usize::MAX), drive);
+    let starting = LogNode::start(
+        options,
+        disk,
+        clock,
+        world.transport_of(world.credentials.clone(), usize::MAX),
+        drive,
+    );
     let serving = starting
         .await
         .unwrap()

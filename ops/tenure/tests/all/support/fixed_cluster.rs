@@ -7,11 +7,15 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use sha2::{Digest, Sha256};
-use tenure_devcluster::{Authority, DataNodes};
+use tenure_devcluster::{Authority, DataNodes, LogNodes};
 use tenure_engine::SLOTS;
+use tenure_log::{Create, Log};
 use tenure_server::{DesiredFile, Users};
-use tenure_types::{ClusterSpec, GroupId, NodeId, StreamId, TenantSpec};
+use tenure_types::{ClusterSpec, GroupId, NodeId, StreamId, TenantId, TenantSpec};
 use tenure_wire::control_v1 as wire;
+
+use super::log_client::log_client;
+use super::wait::until;
 
 pub(crate) const PASSWORD: &str = "a password";
 
@@ -51,7 +55,7 @@ impl FixedCluster {
             let hosts = nodes.iter().cycle().skip(shard.into());
             let replica = |node: &NodeId| (*node, free.get_mut(node).unwrap().next().expect("a port is left"));
             FixedShard {
-                stream: StreamId::new(GroupId::new(0), u32::from(shard) + 1),
+                stream: stream_of(shard),
                 replicas: hosts.take(usize::from(self.replicas) + 1).map(replica).collect(),
             }
         };
@@ -67,6 +71,19 @@ impl FixedCluster {
             file.replace(&desired).unwrap();
         }
         shards
+    }
+
+    /// Creates the streams of the shards and of the probes, as that control plane would have. The log must run.
+    pub(crate) async fn create_streams(&self, log: &LogNodes) {
+        let client = log_client(log.authority(), log.addresses(), false);
+        let of_shard = |shard| Create {
+            restore_window: self.spec.restore_window_seconds > 0,
+            ..Create::new(stream_of(shard), TenantId::new(1))
+        };
+        let probe = Create::new(StreamId::probe(GroupId::new(0)), TenantId::new(0));
+        for create in (0..self.shards).map(of_shard).chain([probe]) {
+            until("the stream is created", async || client.create(create).await.ok()).await;
+        }
     }
 
     fn to_wire(&self, shards: &[FixedShard], authority: &Authority) -> wire::Cluster {
@@ -105,4 +122,8 @@ impl FixedCluster {
             ..wire::Cluster::default()
         }
     }
+}
+
+fn stream_of(shard: u16) -> StreamId {
+    StreamId::new(GroupId::new(0), u32::from(shard) + 1)
 }

@@ -1,4 +1,4 @@
-//! Client of the log for tests, with the certificate of a data node that does not run.
+//! Client of the log for tests, with the certificate of a control plane that does not run.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,11 +17,19 @@ pub(crate) fn log_client(
     nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>,
     learns_nodes: bool,
 ) -> QuorumLog {
+    log_client_of(authority.control_plane().unwrap(), nodes, learns_nodes)
+}
+
+/// Creates such a client with other credentials.
+pub(crate) fn log_client_of(
+    credentials: Credentials,
+    nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>,
+    learns_nodes: bool,
+) -> QuorumLog {
     let patience = Timeouts {
         connect: Duration::from_secs(1),
         silence: Duration::from_secs(1),
     };
-    let credentials = authority.data_node(NodeId::new(99)).unwrap();
     let transport = Transport::new(Arc::new(TcpDial), Some(credentials), patience);
     let options = ClientOptions {
         learns_nodes,

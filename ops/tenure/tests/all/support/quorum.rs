@@ -59,7 +59,7 @@ impl Quorum {
         for (node, address) in nodes.addresses() {
             proxies.insert(node, Proxy::start(address).await.unwrap());
         }
-        let credentials = nodes.authority().data_node(NodeId::new(101)).unwrap();
+        let credentials = nodes.authority().control_plane().unwrap();
         Self {
             nodes: AsyncMutex::new(nodes),
             proxies: Arc::new(proxies),

@@ -107,6 +107,7 @@ impl Shards {
         }
         this.log.launch_all().unwrap();
         this.log.wait_all_ready().await.unwrap();
+        options.cluster.create_streams(&this.log).await;
         this.data.launch_all().unwrap();
         this.data.wait_all_ready().await.unwrap();
         this
