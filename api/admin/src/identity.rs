@@ -72,6 +72,9 @@ pub struct NodeCertificate {
     pub node: String,
     /// SHA-256 of the node's public key, in hexadecimal.
     pub key_sha256: String,
+    /// Standing of the node in its role. Absent before 0.2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admission: Option<Admission>,
     /// Time when the node joined.
     pub joined_at: String,
     /// Time when the certificate expires unless it is renewed.
@@ -79,6 +82,18 @@ pub struct NodeCertificate {
     /// Time when the key was revoked. Absent if it was not revoked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revoked_at: Option<String>,
+}
+
+/// Standing of a node in its role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum Admission {
+    /// A snapshotter that has not shown the platform's object store. It can neither read nor trim streams.
+    Pending,
+    /// The node has the rights of its role.
+    Member,
+    /// A log node that was removed from the quorum. Only log nodes accept its certificate, to tell it that.
+    Removed,
 }
 
 /// Purpose of a certificate authority.

@@ -41,8 +41,8 @@ pub use cluster::{
 pub use commands::{Replies, RunCommands, Word};
 pub use discovery::ScrapeTarget;
 pub use identity::{
-    Authorities, Authority, AuthorityState, CreateJoinToken, JoinToken, NewJoinToken, NodeCertificate, NodeRole,
-    PrepareAuthority, Purpose, RotateAuthority,
+    Admission, Authorities, Authority, AuthorityState, CreateJoinToken, JoinToken, NewJoinToken, NodeCertificate,
+    NodeRole, PrepareAuthority, Purpose, RotateAuthority,
 };
 pub use key::{ApiKey, CreateApiKey, NewApiKey, Role, SignInLink, WhoAmI};
 pub use log::{Lease, LogGroup, LogGroups};

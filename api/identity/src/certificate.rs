@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use base64::Engine;
@@ -11,6 +12,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use sha2::{Digest, Sha256};
 use tenure_types::WallTime;
 use webpki::{EndEntityCert, KeyUsage};
+use x509_parser::extensions::GeneralName;
 
 use crate::authority::CLOCK_SKEW;
 use crate::{IdentityError, Name, PublicKey};
@@ -121,6 +123,31 @@ impl Certificate {
         entity
             .verify_for_usage(algorithms, &[anchor], &intermediates, at, usage, None, None)
             .map(drop)
+    }
+
+    /// Returns its IP addresses and DNS names. A wildcard is replaced by one of the names that it stands for.
+    pub fn hosts(&self) -> Vec<String> {
+        let parsed = x509_parser::parse_x509_certificate(&self.der).ok();
+        let names = parsed
+            .as_ref()
+            .and_then(|(_, parsed)| parsed.subject_alternative_name().ok()?);
+        let host = |name: &GeneralName<'_>| {
+            if let GeneralName::DNSName(name) = name {
+                return Some(name.replace('*', "any"));
+            }
+            let GeneralName::IPAddress(bytes) = *name else {
+                return None;
+            };
+            let ip = <[u8; 4]>::try_from(bytes)
+                .map(IpAddr::from)
+                .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+            Some(ip.ok()?.to_string())
+        };
+        names
+            .iter()
+            .flat_map(|names| &names.value.general_names)
+            .filter_map(host)
+            .collect()
     }
 
     /// Returns the first of these IP addresses and DNS names for which the certificate is not valid.

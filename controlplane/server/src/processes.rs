@@ -32,6 +32,9 @@ pub trait OwnProcess: Send + Sync {
     /// Whether the object store has the probe with this number.
     async fn has_probe(&self, probe: u64) -> bool;
 
+    /// Whether the object store has this name. `true` if none is configured.
+    async fn may_be_store(&self, name: &str) -> std::io::Result<bool>;
+
     /// Whether the object store has files that a tenant of this name can import. `false` if none is configured.
     async fn has_imports(&self, tenant: &str) -> std::io::Result<bool>;
 }

@@ -32,6 +32,9 @@ const STREAMS_OF_CHANGE_MAX: usize = 100;
 /// Time for which an answer waits for a new generation.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
+/// Timeout for reading the name of the object store.
+const STORE_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// gRPC service for snapshotters.
 #[derive(Clone)]
 pub(crate) struct Exchanges {
@@ -55,7 +58,7 @@ impl Snapshotters for Exchanges {
 impl Exchanges {
     async fn answer(&self, peer: &Peer, report: wire::SnapshotterReport) -> Result<wire::SnapshotterOrders, Status> {
         let (now, known, number) = (self.shared.now(), report.generation, report.orders_number);
-        let report =
+        let mut report =
             report::read(report, peer.ip, now).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
         let id = report.snapshotter.id;
         let expected = NodeRole::Snapshot.node(id);
@@ -69,7 +72,11 @@ impl Exchanges {
         let world = world.ok_or_else(|| Status::unavailable("the control plane has not read its database yet"))?;
         let platform = world.object_store.is_none().then(|| world.platform.clone());
         let is_unnamed = platform.is_some() && report.snapshotter.store.is_none();
-        let refusal = refusal(&world, &report.snapshotter);
+        let mut refusal = refusal(&world, &report.snapshotter);
+        if refusal.is_none() && world.object_store.is_none() {
+            refusal = self.first_store_refusal(&report.snapshotter).await;
+            report.snapshotter.store.take_if(|_| refusal.is_some());
+        }
         let works = refusal.is_none() && works(&world, &report.snapshotter, now);
         // Stored before the response: the snapshotter does not repeat what was answered.
         self.store_report(&world, report, works).await.map_err(|error| {
@@ -101,6 +108,19 @@ impl Exchanges {
             generation: world.generation,
             ..orders.unwrap_or_default()
         })
+    }
+
+    /// Returns why the object store of a snapshotter can't become the platform's. Otherwise the first holder of a join token would choose it.
+    async fn first_store_refusal(&self, snapshotter: &Snapshotter) -> Option<String> {
+        let compared = self.shared.own.may_be_store(snapshotter.store.as_deref()?);
+        let reason = match tokio::time::timeout(STORE_TIMEOUT, compared).await {
+            Ok(Ok(true)) => return None,
+            Ok(Ok(false)) => "has another object store than the control plane: check [snapshots] of both",
+            Ok(Err(_)) | Err(_) => {
+                "waits until the control plane can read its own object store: check [snapshots] there"
+            }
+        };
+        Some(format!("snapshotter {} {reason}", snapshotter.id.get()))
     }
 
     async fn store_report(&self, world: &World, report: Report, works: bool) -> Result<(), StoreError> {
@@ -284,6 +304,26 @@ mod tests {
             .await
             .unwrap();
         assert_eq!(database.store.world().await.unwrap().removals, []);
+    }
+
+    #[tokio::test]
+    async fn the_first_object_store_must_be_that_of_the_control_plane() {
+        let database = database().await;
+        let platform = database.store.world().await.unwrap().platform;
+        let stranger = format!("{platform}-elsewhere");
+        let refused = database.exchange_of(1, &stranger, Vec::new()).await.unwrap();
+        assert!(
+            !refused.works
+                && refused
+                    .refusal
+                    .unwrap()
+                    .contains("another object store than the control plane")
+        );
+        assert!(database.exchange(2, Vec::new()).await.unwrap().works);
+        assert_eq!(
+            database.store.world().await.unwrap().object_store,
+            Some(format!("{platform}-1"))
+        );
     }
 
     #[tokio::test]

@@ -557,6 +557,10 @@ impl crate::OwnProcess for FakeProcess {
         false
     }
 
+    async fn may_be_store(&self, name: &str) -> io::Result<bool> {
+        Ok(!name.ends_with("-elsewhere"))
+    }
+
     async fn has_imports(&self, tenant: &str) -> io::Result<bool> {
         match tenant {
             "unlisted" => Err(io::Error::other("access denied")),

@@ -217,7 +217,8 @@ impl Snapshotter {
             Ok(name) => {
                 let name = name.unwrap_or_default();
                 if self.rounds.accepted.set_name(&name) {
-                    info!(name, "the name of the object store has changed");
+                    // The name stays out of the log: a snapshotter that knows it gets its rights.
+                    info!(has_name = !name.is_empty(), "the name of the object store has changed");
                 }
             }
             Err(error) => warn!(

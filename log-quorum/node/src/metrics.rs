@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{self, LabelPair, MetricFamily, MetricType};
-use prometheus::{Histogram, HistogramOpts, PullingGauge, Registry};
+use prometheus::{Histogram, HistogramOpts, IntCounter, PullingGauge, Registry};
 use tenure_log_storage::{Disk, DiskFile, Usage, Wal};
 use tenure_types::{BootTime, Clock, GroupId, TenantId};
 
@@ -333,6 +333,13 @@ pub(crate) fn register_damage(registry: &Registry, verifier: &Verifier) -> Resul
     let ((name, help), verifier) = (DAMAGED_FAMILY, verifier.clone());
     let damaged = PullingGauge::new(name, help, Box::new(move || verifier.damaged() as f64))?;
     registry.register(Box::new(damaged))
+}
+
+/// Registers the counter of denied calls, and returns it.
+pub(crate) fn register_denials(registry: &Registry) -> Result<IntCounter, prometheus::Error> {
+    let help = "Calls that the role of their caller does not allow.";
+    let denied = IntCounter::new("tenure_log_denied_calls_total", help)?;
+    registry.register(Box::new(denied.clone())).map(|()| denied)
 }
 
 /// Registers the metrics of the groups.

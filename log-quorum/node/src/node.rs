@@ -358,17 +358,22 @@ impl LogNode {
             tasks.spawn(begin_newer_formats(Arc::clone(&groups)));
             let verifier = Verifier::default();
             metrics::register_damage(&options.registry, &verifier)?;
+            let service = LogService {
+                groups: Arc::clone(&groups),
+                verifier,
+                announcements: announcements.clone(),
+                credentials: transport.credentials().cloned(),
+                denied: metrics::register_denials(&options.registry)?,
+            };
             let catching_up = if transport.credentials().is_some() {
-                let router = transport
-                    .server()
-                    .add_service(log_server(&groups, &verifier, &announcements, &transport));
+                let router = transport.server().add_service(log_server(service.clone()));
                 Some(CatchingUp::start(router, transport.clone()).map_err(StartError::Thread)?)
             } else {
                 None
             };
             let router = transport
                 .server()
-                .add_service(log_server(&groups, &verifier, &announcements, &transport))
+                .add_service(log_server(service))
                 .add_service(raft_server(here, &groups, &bootstrapping, proof))
                 .add_service(VotersServer::new(VotersService {
                     here,
@@ -598,18 +603,7 @@ pub(crate) fn snapshot_files(
     }
 }
 
-fn log_server(
-    groups: &Arc<Vec<Group>>,
-    verifier: &Verifier,
-    announcements: &Announcements,
-    transport: &Transport,
-) -> LogServer<LogService> {
-    let service = LogService {
-        groups: Arc::clone(groups),
-        verifier: verifier.clone(),
-        announcements: announcements.clone(),
-        credentials: transport.credentials().cloned(),
-    };
+fn log_server(service: LogService) -> LogServer<LogService> {
     LogServer::new(service)
         .max_decoding_message_size(LOG_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(LOG_MESSAGE_BYTES_MAX)

@@ -1,7 +1,7 @@
 //! `tenure certificate`: the certificates of nodes.
 
 use clap::Subcommand;
-use tenure_admin::calls;
+use tenure_admin::{Admission, calls};
 use tenure_program::failure::Failure;
 
 use crate::api_client::ApiArguments;
@@ -35,9 +35,11 @@ impl Certificate {
                 let list = client.all(usize::MAX, calls::list_certificates)?;
                 let mut table = Table::new(&["NODE", "KEY", "JOINED", "VALID"]);
                 for row in &list.items {
-                    let valid = match &row.revoked_at {
-                        Some(at) => format!("revoked {}", time(at)),
-                        None => format!("until {}", time(&row.expires_at)),
+                    let valid = match (&row.revoked_at, row.admission) {
+                        (Some(at), _) => format!("revoked {}", time(at)),
+                        (None, Some(Admission::Removed)) => "removed from the log".to_owned(),
+                        (None, Some(Admission::Pending)) => "no rights until it shows the object store".to_owned(),
+                        (None, Some(Admission::Member) | None) => format!("until {}", time(&row.expires_at)),
                     };
                     table.push(&[
                         &row.node,

@@ -177,6 +177,11 @@ impl OwnProcess for Own {
         store.has_probe(probe).await.unwrap_or(false)
     }
 
+    async fn may_be_store(&self, name: &str) -> std::io::Result<bool> {
+        let Some(store) = &self.1 else { return Ok(true) };
+        Ok(store.name().await.map_err(std::io::Error::other)?.as_deref() == Some(name))
+    }
+
     async fn has_imports(&self, tenant: &str) -> std::io::Result<bool> {
         let Some(store) = &self.1 else { return Ok(false) };
         store.has_imports(tenant).await.map_err(std::io::Error::other)

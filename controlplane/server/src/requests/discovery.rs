@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use tenure_admin::ScrapeTarget;
-use tenure_control_model::{Node, Role, World};
+use tenure_control_model::{Admission, Node, Role, Snapshotter, World};
 use tenure_types::{NodeRole, WallTime};
 
 use crate::observed::{Observed, is_recent};
@@ -60,7 +60,14 @@ fn targets(world: &World, observed: &Observed, options: &Options, here: &str, no
         let host = host_of(&node.host.at(1).to_string()).to_owned();
         target("data", data_node(node.id), &node.zone, node.metrics, &host)
     });
-    let snapshotters = world.snapshotters.iter();
+    // A target gets the token for metrics, which a join token alone must not give.
+    let is_admitted = |snapshotter: &&Snapshotter| {
+        let name = NodeRole::Snapshot.node(snapshotter.id);
+        world
+            .identity(name)
+            .is_some_and(|row| row.admission == Admission::Member)
+    };
+    let snapshotters = world.snapshotters.iter().filter(is_admitted);
     let snapshotters = snapshotters.filter(|snapshotter| is_recent(snapshotter.seen_at, now, UNLIST_AFTER));
     let snapshot = snapshotters.filter_map(|snapshotter| {
         let name = format!("snapshot-{}", snapshotter.id.get());
@@ -104,7 +111,8 @@ fn as_host(ip: IpAddr) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{NOW, before, observed, snapshotter, world};
+    use crate::testing::{NOW, before, observed, snapshotter};
+    use tenure_control_model::{Identity, Revision};
     use tenure_log::{Announced, LogMember};
     use tenure_types::NodeId;
 
@@ -112,6 +120,23 @@ mod tests {
 
     fn port(address: &str) -> Option<SocketAddr> {
         Some(address.parse().unwrap())
+    }
+
+    /// Returns the usual world, in which the snapshotter is admitted.
+    fn world() -> World {
+        let mut world = crate::testing::world();
+        world.identities.push(Identity {
+            key_sha256: [1; 32],
+            name: NodeRole::Snapshot.node(NodeId::new(1)),
+            admission: Admission::Member,
+            address: None,
+            expires_at: NOW,
+            confirmed: 0,
+            joined_at: NOW,
+            revoked_at: None,
+            revision: Revision::FIRST,
+        });
+        world
     }
 
     /// Returns each target as one line.
@@ -195,5 +220,20 @@ mod tests {
         // Control plane, three data nodes, two of them with replicas, and a snapshotter.
         assert_eq!(count_after(DAY_MILLIS), 5);
         assert_eq!(count_after(DAY_MILLIS + 1), 3);
+    }
+
+    #[test]
+    fn a_snapshotter_is_listed_only_from_its_admission_until_its_revocation() {
+        for (admission, revoked_at, is_listed) in [
+            (Admission::Pending, None, false),
+            (Admission::Member, None, true),
+            (Admission::Member, Some(NOW), false),
+        ] {
+            let mut world = world();
+            (world.identities[0].admission, world.identities[0].revoked_at) = (admission, revoked_at);
+            (world.snapshotters[0].host, world.snapshotters[0].metrics) =
+                ("10.0.0.3".parse().ok(), port("0.0.0.0:7403"));
+            assert_eq!(listed(&world, &observed()).concat().contains("snapshot-1"), is_listed);
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Response bodies for join tokens, certificates and authorities, without their secrets.
 
 use tenure_admin as api;
-use tenure_control_model::{Authority, AuthorityState, Identity, JoinToken, Purpose};
+use tenure_control_model::{Admission, Authority, AuthorityState, Identity, JoinToken, Purpose};
 use tenure_identity::Fingerprint;
 use tenure_types::NodeRole;
 
@@ -31,6 +31,11 @@ pub(crate) fn node_certificate(identity: &Identity) -> api::NodeCertificate {
     api::NodeCertificate {
         node: identity.name.to_string(),
         key_sha256: Fingerprint(identity.key_sha256).to_string(),
+        admission: Some(match identity.admission {
+            Admission::Pending => api::Admission::Pending,
+            Admission::Member => api::Admission::Member,
+            Admission::Removed => api::Admission::Removed,
+        }),
         joined_at: time(identity.joined_at),
         expires_at: time(identity.expires_at),
         revoked_at: identity.revoked_at.map(time),

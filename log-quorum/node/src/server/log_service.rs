@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::stream::{BoxStream, StreamExt};
+use prometheus::IntCounter;
 use tenure_identity::Credentials;
 use tenure_log::Credit;
 use tenure_log_protocol::{Answer, Call, Unsettled};
@@ -35,6 +36,7 @@ const PENDING_BYTES_MAX: usize = 32 << 20;
 const STREAMS_PER_REQUEST_MAX: usize = tenure_log_protocol::STREAMS_MAX;
 
 /// Service for callers of all groups of this node.
+#[derive(Clone)]
 pub(crate) struct LogService {
     /// Groups, by number.
     pub groups: Arc<Vec<Group>>,
@@ -44,11 +46,13 @@ pub(crate) struct LogService {
     pub announcements: Announcements,
     /// Credentials of this node. Without any, as in a simulation, callers have all rights.
     pub credentials: Option<Credentials>,
+    /// Number of calls that were denied.
+    pub denied: IntCounter,
 }
 
 impl LogService {
     fn peer<T>(&self, request: &Request<T>) -> Peer {
-        Peer::of(request, self.credentials.as_ref())
+        Peer::of(request, self.credentials.as_ref(), &self.denied)
     }
 
     fn group(&self, id: u32) -> Result<&Group, Status> {

@@ -10,6 +10,7 @@
 //! | other snapshotter | yes | yes | | | | | |
 //! | log node | yes | | | | | | |
 
+use prometheus::IntCounter;
 use tenure_identity::{Credentials, Name};
 use tenure_log_protocol::{Call, Fence, Nomination};
 use tenure_types::{NodeId, NodeName, NodeRole, StreamId};
@@ -22,6 +23,8 @@ pub(super) struct Peer {
     name: Option<Name>,
     /// Credentials of this node. `None` in a simulation, where callers have no names.
     own: Option<Credentials>,
+    /// Number of denied calls of all callers.
+    denied: IntCounter,
 }
 
 /// Rights of a caller at one moment.
@@ -37,10 +40,11 @@ pub(super) enum Rights {
 }
 
 impl Peer {
-    pub(super) fn of<T>(request: &Request<T>, own: Option<&Credentials>) -> Self {
+    pub(super) fn of<T>(request: &Request<T>, own: Option<&Credentials>, denied: &IntCounter) -> Self {
         Self {
             name: request.extensions().get::<Option<Name>>().copied().flatten(),
             own: own.cloned(),
+            denied: denied.clone(),
         }
     }
 
@@ -64,6 +68,7 @@ impl Peer {
         if has_right(rights) {
             return Ok(());
         }
+        self.denied.inc();
         warn!(caller = self.name.map(display), ?rights, call, "denied a call");
         Err(Status::permission_denied(format!(
             "this node has no right to this {call}"

@@ -121,6 +121,7 @@ async fn a_log_node_that_was_removed_is_refused_by_all_but_the_voters() {
         refuses(plane.data.folder(kept).unwrap())
     })
     .await;
+    assert!(plane.tenure("certificate list").contains("removed from the log"));
     assert!(!refuses(plane.log.folder(kept).unwrap()));
     let log = log_client_of(stolen, plane.log.addresses(), false);
     let status = until("it learns the members", async || log.status().await.ok()).await;

@@ -1,6 +1,7 @@
 //! Files about the trust of clients: the certificates that the operator supplies, and the file with the authorities to trust.
 //! Guarantees that both follow changes without a restart. Supplied files that don't fit together are ignored: they may be half replaced.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use anyhow::{Context, bail};
 use serde::Deserialize;
 use tenure_control_model::{Purpose, World};
 use tenure_control_server::{SuppliedCertificates, ca_pem};
-use tenure_identity::Supplied;
+use tenure_identity::{Certificate, Supplied};
 use tenure_program::atomic_file::{PUBLIC, replace};
 use tenure_program::failure::{Failure, OrHint};
 use tenure_program::timestamp;
@@ -61,6 +62,8 @@ impl SuppliedFiles {
 struct Sections {
     clients: Option<SuppliedFiles>,
     api: Option<SuppliedFiles>,
+    /// Hosts in the certificate that the API gets from its authority.
+    own_hosts: BTreeSet<String>,
 }
 
 impl Sections {
@@ -70,12 +73,29 @@ impl Sections {
             read(&self.clients, "clients.certificate")?,
             read(&self.api, "api_certificate")?,
         );
-        if let (Some(clients), Some(api)) = (&clients, &api)
-            && clients.certificate.key == api.certificate.key
-        {
-            bail!("[api_certificate] needs a key of its own: all data nodes get that of [clients.certificate]");
+        if let (Some(clients), Some(api)) = (&clients, &api) {
+            check_apart(&clients.certificate, &api.certificate, &self.own_hosts)?;
         }
         Ok(SuppliedCertificates { clients, api })
+    }
+}
+
+/// Fails if data nodes, which get the key of the certificate for clients, could pass as the API. The users of an API with a supplied
+/// certificate may trust the issuer of both.
+fn check_apart(clients: &Certificate, api: &Certificate, own_hosts: &BTreeSet<String>) -> anyhow::Result<()> {
+    if clients.key == api.key {
+        bail!("[api_certificate] needs a key of its own: all data nodes get that of [clients.certificate]");
+    }
+    let mut of_api = api
+        .hosts()
+        .into_iter()
+        .chain(own_hosts.iter().cloned())
+        .chain(["localhost".to_owned()]);
+    match of_api.find(|host| clients.lacks(&[host.clone()].into()).is_none()) {
+        Some(host) => bail!(
+            "the certificate under [clients.certificate] is valid for {host}, so data nodes could pass as the API there"
+        ),
+        None => Ok(()),
     }
 }
 
@@ -95,10 +115,11 @@ impl ClientTrust {
         let files = Sections {
             clients: config.clients.certificate.clone(),
             api: config.api_certificate.clone(),
+            own_hosts: config.hosts(),
         };
         let (supplied, ca_file) = (files.read(), config.ca_path());
         let supplied =
-            supplied.or_hint("chain_file needs the certificate first, and key_file its key, both in PEM format")?;
+            supplied.or_hint("chain_file needs the certificate first, and key_file its key, both in PEM format. See operate/certificates.md in the book")?;
         let written = ca_pem(world, &supplied, &[Purpose::Clients, Purpose::Api]);
         replace(&ca_file, &written, PUBLIC).or_hint("check ca_file, and that this user may write in its folder")?;
         Ok(Self {
@@ -145,5 +166,34 @@ impl ClientTrust {
         }
         self.supplied.send_replace(new);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn certificate(key: &rcgen::KeyPair, hosts: &str) -> Certificate {
+        let params = rcgen::CertificateParams::new(Vec::from_iter(hosts.split(' ').map(str::to_owned))).unwrap();
+        Certificate::from_der(params.self_signed(key).unwrap().der()).unwrap()
+    }
+
+    #[test]
+    fn the_certificate_for_clients_has_neither_the_key_nor_a_host_of_the_api() {
+        let [one, other] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
+        let own_hosts = ["10.0.0.11".to_owned()].into();
+        for (key, of_clients, of_api, are_apart) in [
+            (&other, "redis.test *.demo.redis.test", "api.test 10.0.0.9", true),
+            (&other, "redis.example.test", "*.example.test", true),
+            (&one, "redis.test", "api.test", false),
+            (&other, "*.example.test", "api.example.test", false),
+            (&other, "*.example.test", "*.example.test", false),
+            (&other, "redis.test 10.0.0.9", "api.test 10.0.0.9", false),
+            (&other, "redis.test 10.0.0.11", "api.test", false),
+            (&other, "redis.test localhost", "api.test", false),
+        ] {
+            let checked = check_apart(&certificate(key, of_clients), &certificate(&one, of_api), &own_hosts);
+            assert_eq!(checked.is_ok(), are_apart, "{of_clients} and {of_api}");
+        }
     }
 }

@@ -209,6 +209,9 @@ async fn a_snapshotter_gets_its_rights_without_a_new_connection() {
             admit_snapshotters(&world, admitted);
             assert_eq!(is_judged(log.trim(trim(STREAM)).await), may_trim);
         }
+        let mut families = world.registry.gather().into_iter();
+        let denied = families.find(|family| family.name() == "tenure_log_denied_calls_total");
+        assert_eq!(denied.unwrap().get_metric()[0].get_counter().get_value(), 1.0);
     })
     .await;
 }
