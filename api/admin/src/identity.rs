@@ -123,7 +123,7 @@ pub enum AuthorityState {
 /// A trusted certificate authority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Authority {
-    /// Those who trust it.
+    /// Purpose, which says who trusts it.
     pub purpose: Purpose,
     /// Current state.
     pub state: AuthorityState,

@@ -11,7 +11,7 @@ use crate::{JoinTokenId, Revision, World};
 /// Certificate authority with its private key. Its row is never deleted.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Authority {
-    /// Those who trust it.
+    /// Purpose, which says who trusts it.
     pub purpose: Purpose,
     /// SHA-256 of the certificate.
     pub sha256: [u8; 32],

@@ -205,7 +205,7 @@ impl Plane {
 
     /// Makes the data nodes and the snapshotter use an S3 bucket from their next start on. Returns the proxy in front of the server.
     pub(crate) async fn store_snapshots_in(&mut self, bucket: &str, server: SocketAddr) -> Proxy {
-        // It would refuse another store than its own, and its backups would disturb the counts of the proxy.
+        // The control plane would refuse another store than its own, and its backups would disturb the counts of the proxy.
         edit_config(&self.control, self.control.id(), |config| {
             drop(config.remove("snapshots"))
         });
