@@ -48,19 +48,27 @@ fn targets(world: &World, observed: &Observed, options: &Options, here: &str, no
     let control = own
         .into_iter()
         .chain(others.filter_map(|other| target("control", other.name.clone(), "", other.metrics, &other.host)));
-    let log = observed.log_members.iter().filter_map(|member| {
-        let (name, announced) = (log_node(member.node), member.announced.as_ref()?);
-        let moved = world
-            .identity(NodeRole::Log.node(member.node))
-            .and_then(|identity| identity.address.clone());
-        let address = moved.map_or_else(|| member.address.clone(), String::from);
-        target("log", name, &announced.zone, announced.metrics, host_of(&address))
-    });
-    let data = world.nodes.iter().filter(is_needed).filter_map(|node| {
+    // A target gets the token for metrics, which neither a revoked key nor a join token alone must give.
+    let is_revoked = |name| world.identity(name).is_none() && world.identities_of(name).next().is_some();
+    let members = observed.log_members.iter();
+    let log = members
+        .filter(|member| !is_revoked(NodeRole::Log.node(member.node)))
+        .filter_map(|member| {
+            let (name, announced) = (log_node(member.node), member.announced.as_ref()?);
+            let moved = world
+                .identity(NodeRole::Log.node(member.node))
+                .and_then(|identity| identity.address.clone());
+            let address = moved.map_or_else(|| member.address.clone(), String::from);
+            target("log", name, &announced.zone, announced.metrics, host_of(&address))
+        });
+    let nodes = world
+        .nodes
+        .iter()
+        .filter(|node| !is_revoked(NodeRole::Data.node(node.id)));
+    let data = nodes.filter(is_needed).filter_map(|node| {
         let host = host_of(&node.host.at(1).to_string()).to_owned();
         target("data", data_node(node.id), &node.zone, node.metrics, &host)
     });
-    // A target gets the token for metrics, which a join token alone must not give.
     let is_admitted = |snapshotter: &&Snapshotter| {
         let name = NodeRole::Snapshot.node(snapshotter.id);
         world
@@ -220,6 +228,20 @@ mod tests {
         // Control plane, three data nodes, two of them with replicas, and a snapshotter.
         assert_eq!(count_after(DAY_MILLIS), 5);
         assert_eq!(count_after(DAY_MILLIS + 1), 3);
+    }
+
+    #[test]
+    fn a_revoked_node_is_not_listed() {
+        let (mut world, mut observed) = (world(), observed());
+        world.nodes[0].metrics = port("10.0.0.2:7431");
+        observed.log_members = vec![member(1, Some("0.0.0.0:7421"))];
+        for name in ["log-1", "data-1"] {
+            let is_listed = |world: &World| listed(world, &observed).concat().contains(name);
+            assert!(is_listed(&world), "{name}");
+            let mut revoked = world.clone();
+            (revoked.identities[0].name, revoked.identities[0].revoked_at) = (name.parse().unwrap(), Some(NOW));
+            assert!(!is_listed(&revoked), "{name}");
+        }
     }
 
     #[test]
