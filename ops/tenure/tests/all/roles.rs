@@ -9,7 +9,7 @@ use tenure_admin::NewJoinToken;
 use tenure_devcluster::credentials_file;
 use tenure_identity::{Certificate, Credentials, JoinToken, Key, enrol};
 use tenure_log::{CallError, Delete, Log, StreamPoint, Trim, Unknown};
-use tenure_types::{Lsn, NodeId, NodeRole, StreamId};
+use tenure_types::{NodeId, NodeRole, StreamId};
 use tenure_wire::control_v1::EnrolmentRequest;
 use tenure_wire::control_v1::enrolment_answer::Outcome;
 use tokio::net::TcpStream;
@@ -63,26 +63,22 @@ async fn a_token_for_a_snapshotter_reads_and_destroys_nothing_and_no_node_passes
     let stolen = join_as_snapshotter(&plane).await;
     let log = log_client_of(stolen.clone(), plane.log.addresses(), false);
     let described = plane.stream(&stream.to_string()).await.unwrap().description;
-    let first = plane
-        .log_client()
-        .tail(stream, Lsn::FIRST)
-        .next()
-        .await
-        .unwrap()
-        .unwrap();
-    let point = |lsn, chain| StreamPoint { lsn, chain };
-    let newest = point(described.tail.unwrap(), described.chain);
-    let second_newest = point(Lsn::FIRST, first.records[0].chain);
+    // The real snapshotter may trim earlier records at any time.
+    let last = described.tail.unwrap();
+    let newest = StreamPoint {
+        lsn: last,
+        chain: described.chain,
+    };
     let trim = Trim {
         stream,
-        upto: Lsn::FIRST,
+        upto: last,
         newest,
-        second_newest,
+        second_newest: newest,
         archived: Some(newest),
     };
     assert_eq!(log.trim(trim).await, Err(CallError::Unknown(Unknown::Denied)));
     assert_eq!(log.delete(Delete { stream }).await, Err(Unknown::Denied));
-    assert!(log.tail(stream, Lsn::FIRST).next().await.unwrap().is_err());
+    assert!(log.tail(stream, last).next().await.unwrap().is_err());
 
     let public = stolen.grant().public_certificate.clone().unwrap();
     for host in ["127.0.0.1", "localhost"] {
@@ -101,12 +97,14 @@ async fn a_token_for_a_snapshotter_reads_and_destroys_nothing_and_no_node_passes
     check_keys(&shop.client().await, 0..3).await;
     let snapshotter = credentials_in(plane.snapshot.as_ref().unwrap().folder(NodeId::new(1)).unwrap());
     let log = log_client_of(snapshotter, plane.log.addresses(), false);
-    assert!(log.tail(stream, Lsn::FIRST).next().await.unwrap().is_ok());
+    log.tail(stream, last).next().await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_log_node_that_was_removed_is_refused_by_all_but_the_voters() {
     let plane = Plane::start("removed", Shape::default().with_log_nodes(3).with_data_nodes(1)).await;
+    let shop = plane.create("shop", 0).client().await;
+    write_keys(&shop, 0..1).await;
     let (kept, removed) = (NodeId::new(1), NodeId::new(3));
     let config = plane.log.folder(kept).unwrap().join("config.toml");
     let stolen = credentials_in(plane.log.folder(removed).unwrap());
@@ -126,5 +124,6 @@ async fn a_log_node_that_was_removed_is_refused_by_all_but_the_voters() {
     let log = log_client_of(stolen, plane.log.addresses(), false);
     let status = until("it learns the members", async || log.status().await.ok()).await;
     assert_eq!(status.members.len(), 2);
-    write_keys(&plane.create("shop", 0).client().await, 0..1).await;
+    write_keys(&shop, 1..2).await;
+    check_keys(&shop, 0..2).await;
 }
