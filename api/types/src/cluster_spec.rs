@@ -308,6 +308,11 @@ impl ClusterSpec {
         with_overhead.min(256 << 20).max(self.memory_bytes)
     }
 
+    /// Returns the part of a replica's memory that its reservation doesn't cover, in bytes.
+    pub fn excess_bytes(&self, memory_bytes: u64) -> u64 {
+        memory_bytes.saturating_sub(self.reserved_bytes().saturating_add(Self::MARGIN_BYTES))
+    }
+
     /// Returns the maximum size of the archive of each shard, in bytes.
     pub fn archive_bytes(&self) -> u64 {
         self.archive_bytes_max.unwrap_or_else(|| self.archive_bytes_default())

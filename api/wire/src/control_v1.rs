@@ -424,7 +424,7 @@ pub struct PluginReport {
     pub quarantined: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// State of a replica on the node.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplicaReport {
     #[prost(fixed64, tag = "1")]
     pub stream: u64,
@@ -466,6 +466,24 @@ pub struct ReplicaReport {
     /// Memory that its writes need, if its limit has to grow for them. Otherwise 0. The control plane acts on it at once.
     #[prost(uint64, tag = "14")]
     pub requested_bytes: u64,
+    /// Memory limit that it enforces, or would enforce as the owner: see `Cluster.lower_memory_bytes`. 0: it doesn't run, or its node is older
+    /// than 0.2.
+    #[prost(uint64, tag = "15")]
+    pub limit_bytes: u64,
+    /// For a parent in a resharding: the data of each child that has some of its slots, in the order of the children. Empty until all are
+    /// measured. Since 0.2.
+    #[prost(message, repeated, tag = "16")]
+    pub portions: ::prost::alloc::vec::Vec<Portion>,
+}
+/// Data that one child inherits from one parent.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Portion {
+    /// Memory of its keys, and of the libraries and scripts that every child gets.
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    /// Limit that the replica enforces: see `Shard.portion_bytes_max`.
+    #[prost(uint64, optional, tag = "2")]
+    pub bytes_max: ::core::option::Option<u64>,
 }
 /// Progress of reading a snapshot and the log records after it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -716,6 +734,10 @@ pub struct Cluster {
     /// Generation of `users` and `client_certificates`, if the node has them from a Bulletin. The control plane sends 0. Since 0.2.
     #[prost(uint64, tag = "14")]
     pub users_generation: u64,
+    /// Lower memory limit that is requested. An owner takes it if its keys fit or can be evicted, and reports that. Until all have, the limit in
+    /// `spec` stays reserved. Since 0.2.
+    #[prost(uint64, optional, tag = "15")]
+    pub lower_memory_bytes: ::core::option::Option<u64>,
 }
 /// Replacement of the shards of a cluster (the parents) by new ones (the children), which inherit their data.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -776,6 +798,9 @@ pub struct Shard {
     /// For a retired shard: its index among the shards of its time. Its addresses stand for the present shard with that index.
     #[prost(uint32, optional, tag = "9")]
     pub position: ::core::option::Option<u32>,
+    /// For a parent before its seal: the limit of each portion in `ReplicaReport.portions`. Empty: there are none yet. Since 0.2.
+    #[prost(uint64, repeated, tag = "10")]
+    pub portion_bytes_max: ::prost::alloc::vec::Vec<u64>,
 }
 /// Range of hash slots; both ends are included.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

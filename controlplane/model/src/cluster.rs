@@ -32,8 +32,8 @@ pub struct Cluster {
     pub window_from: Option<WallTime>,
     /// Last time that the memory limit was lowered.
     pub lowered: Option<Lowered>,
-    /// Previous memory limit, in bytes. Nodes keep it while replicas move to nodes with room for the new limit, or while the cluster wakes
-    /// to check that its keys fit.
+    /// Previous memory limit, in bytes. Nodes keep it while replicas move to nodes with room for a higher limit. Before a lower one it stays
+    /// reserved, until the nodes have confirmed that.
     pub held_memory_bytes: Option<u64>,
     /// Resharding in progress.
     pub resharding: Option<Resharding>,
@@ -93,7 +93,7 @@ impl Cluster {
         pending.map_or(self.spec, |resharding| resharding.other)
     }
 
-    /// Whether the cluster has to be awake until its memory limit is lowered.
+    /// Whether the nodes have yet to confirm a lower memory limit. The cluster stays awake until then.
     pub fn awaits_lowering(&self) -> bool {
         self.held_memory_bytes > Some(self.spec.memory_bytes)
     }
@@ -196,6 +196,8 @@ pub struct Shard {
     pub beginning: Beginning,
     /// Position in the resharding history.
     pub lineage: Lineage,
+    /// For a parent in a resharding: the most that each of its children may inherit from it, in bytes. Empty until they have caught up.
+    pub portion_bytes_max: Vec<u64>,
     /// Revision of the row.
     pub revision: Revision,
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use tenure_types::{
-    Check, Epoch, FailedCheck, Host, Incarnation, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime,
+    Check, Epoch, FailedCheck, Host, Incarnation, Lsn, NodeId, Portion, StreamId, TenantId, TenantLoad, WallTime,
 };
 
 use crate::table::Index::First;
@@ -102,7 +102,7 @@ pub struct NodeReport {
 }
 
 /// State of a replica, as reported by its node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaSeen {
     /// Stream of the shard.
     pub stream: StreamId,
@@ -122,6 +122,10 @@ pub struct ReplicaSeen {
     pub memory_bytes: u64,
     /// Memory that its writes need, if its limit has to grow for them. Otherwise 0.
     pub requested_bytes: u64,
+    /// Memory limit that it enforces, or would enforce as the owner; `None` if it doesn't run, or its node is of an earlier build.
+    pub limit_bytes: Option<u64>,
+    /// For a parent in a resharding: the data of each of its children. Empty until all are measured.
+    pub portions: Vec<Portion>,
     /// Number of client connections.
     pub clients: u64,
     /// Time when keys of different slots last met in one command or transaction; `None` if they have not since the replica was created.
@@ -235,7 +239,7 @@ impl NodeReport {
         }
         for seen in &reported {
             if self.replicas.find(seen.stream, |known| known.stream) != Some(seen) {
-                self.replicas.put(*seen, |known| known.stream);
+                self.replicas.put(seen.clone(), |known| known.stream);
             }
         }
     }

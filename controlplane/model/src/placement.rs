@@ -81,7 +81,7 @@ impl PlacementRequest {
             tenant: cluster.tenant,
             shards: cluster.spec.shards,
             replicas: cluster.spec.replicas,
-            memory_bytes: cluster.spec.reserved_bytes(),
+            memory_bytes: cluster.reserving_spec().reserved_bytes(),
             may_share_zones: false,
             engine_min: 0,
         }

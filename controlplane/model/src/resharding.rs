@@ -86,12 +86,13 @@ impl Shard {
         matches!(self.lineage.stage, Stage::Sealed | Stage::Retired { .. })
     }
 
-    /// Returns the shard in another stage, without a handover order.
+    /// Returns the shard in another stage, without a handover order or limits of portions.
     #[must_use]
     pub fn in_stage(&self, stage: Stage) -> Self {
         Self {
             lineage: Lineage { stage, ..self.lineage },
             give_up: None,
+            portion_bytes_max: Vec::new(),
             ..self.clone()
         }
     }
@@ -120,6 +121,12 @@ impl World {
             .into_iter()
             .flat_map(|(parents, _)| self.shards_in(child.cluster, parents));
         all.filter(|parent| !common_slots(&parent.slots, &child.slots).is_empty())
+    }
+
+    /// Returns the children that inherit from a parent before the switch, in the order of its portions.
+    pub fn children_of<'a>(&'a self, parent: &'a Shard) -> impl Iterator<Item = &'a Shard> {
+        let all = self.shards_in(parent.cluster, Stage::Next);
+        all.filter(|child| !common_slots(&parent.slots, &child.slots).is_empty())
     }
 
     /// Returns the requested settings of a shard. `None` if it is retired, and has no data.

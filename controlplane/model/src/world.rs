@@ -254,11 +254,15 @@ impl World {
         self.reports.select(First, |report| report.node, node).next()
     }
 
-    /// Returns the memory that the keys of a replica take beyond its reservation, in bytes. That happens after its limit was lowered.
+    /// Returns the memory that the keys of a replica take beyond its reservation, in bytes. A shard that can evict only some keys can stay there, and
+    /// a replica without a reservation has its keys until it has dropped them.
     pub fn excess_bytes(&self, shard: &Shard, node: NodeId) -> u64 {
         let seen = self.last_report(node).and_then(|report| report.replica(shard.stream));
-        let allowed = self.reserved_bytes(shard).saturating_add(ClusterSpec::MARGIN_BYTES);
-        seen.map_or(0, |seen| seen.memory_bytes.saturating_sub(allowed))
+        let is_member = self.replicas_of(shard.id).any(|replica| replica.node == node);
+        seen.map_or(0, |seen| match self.spec_of(shard).filter(|_| is_member) {
+            Some(spec) => spec.excess_bytes(seen.memory_bytes),
+            None => seen.memory_bytes.saturating_sub(ClusterSpec::MARGIN_BYTES),
+        })
     }
 
     /// Returns the operation with this id, unless it has ended.

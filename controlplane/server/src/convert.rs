@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use tenure_control_model::{Crash, Loading, NodeReport, PluginSeen, PortRange, Refusal, ReplicaSeen, Standing};
 use tenure_types::{
-    Check, Epoch, Host, Incarnation, Lsn, NodeId, StreamId, TenantCode, TenantId, TenantLoad, WallTime,
+    Check, Epoch, Host, Incarnation, Lsn, NodeId, Portion, StreamId, TenantCode, TenantId, TenantLoad, WallTime,
 };
 use tenure_wire::control_v1 as wire;
 
@@ -188,6 +188,10 @@ fn replica(replica: wire::ReplicaReport) -> Result<ReplicaSeen, InvalidField> {
         keys: replica.keys,
         memory_bytes: replica.memory_bytes,
         requested_bytes: replica.requested_bytes,
+        limit_bytes: Some(replica.limit_bytes).filter(|bytes| *bytes > 0),
+        portions: (replica.portions.iter())
+            .map(|&wire::Portion { bytes, bytes_max }| Portion { bytes, bytes_max })
+            .collect(),
         clients: replica.clients,
         slots_crossed_at: time(replica.slots_crossed_at_millis),
         access_digest: Some(replica.access_digest).filter(|digest| *digest != 0),
@@ -310,21 +314,33 @@ mod tests {
             };
             super::report(NodeId::new(1), WallTime::from_unix_millis(0), report)
         };
-        assert_eq!(report(seen).unwrap().replicas[0].lsn, None);
-        assert_eq!(report(seen).unwrap().replicas[0].slots_crossed_at, None);
+        assert_eq!(report(seen.clone()).unwrap().replicas[0].lsn, None);
+        assert_eq!(report(seen.clone()).unwrap().replicas[0].slots_crossed_at, None);
         let crossed = wire::ReplicaReport {
             slots_crossed_at_millis: 7,
-            ..seen
+            ..seen.clone()
         };
         let at = report(crossed).unwrap().replicas[0].slots_crossed_at;
         assert_eq!(at, Some(WallTime::from_unix_millis(7)));
-        assert!(report(wire::ReplicaReport { incarnation: 0, ..seen }).is_err());
-        assert!(report(wire::ReplicaReport { standing: 0, ..seen }).is_err());
+        assert!(
+            report(wire::ReplicaReport {
+                incarnation: 0,
+                ..seen.clone()
+            })
+            .is_err()
+        );
+        assert!(
+            report(wire::ReplicaReport {
+                standing: 0,
+                ..seen.clone()
+            })
+            .is_err()
+        );
         let standing = |standing, outdated| {
             let seen = wire::ReplicaReport {
                 standing,
                 outdated,
-                ..seen
+                ..seen.clone()
             };
             report(seen).unwrap().replicas[0].standing
         };

@@ -151,6 +151,7 @@ impl<'a> Hosted<'a> {
             users: json(&self.row.users),
             client_certificates: self.row.client_certificates.as_ref().map(json).unwrap_or_default(),
             spec: json(&spec),
+            lower_memory_bytes: self.row.awaits_lowering().then_some(self.row.spec.memory_bytes),
             tls: self.tls.map(server_certificate),
             shards: in_stage(parents.unwrap_or_default()),
             resharding: known.zip(children).map(|(resharding, children)| wire::Resharding {
@@ -226,6 +227,7 @@ fn shard_of(world: &World, shard: &Shard) -> wire::Shard {
         replicas,
         retired_replicas,
         position: shard.lineage.position,
+        portion_bytes_max: shard.portion_bytes_max.clone(),
         give_up_epoch: shard.give_up.map(|epoch| epoch.get()),
         begins_with_snapshot: shard.beginning != Beginning::Empty,
     }

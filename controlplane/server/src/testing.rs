@@ -400,6 +400,7 @@ fn shard(number: u32, preferred: u64) -> Shard {
         beginning: Beginning::Empty,
         revision: Revision::FIRST,
         lineage: tenure_control_model::Lineage::default(),
+        portion_bytes_max: Vec::new(),
     }
 }
 
@@ -496,6 +497,8 @@ pub(crate) fn seen(node: u64, shard: u32, standing: Standing) -> ReplicaSeen {
         slots_crossed_at: None,
         snapshot_due_at: None,
         requested_bytes: 0,
+        limit_bytes: None,
+        portions: Vec::new(),
         access_digest: None,
     }
 }

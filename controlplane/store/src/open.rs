@@ -41,6 +41,7 @@ macro_rules! migrations {
             migration!($engine, 32, "failed_checks"),
             migration!($engine, 33, "logged_generation"),
             migration!($engine, 34, "roles"),
+            migration!($engine, 35, "portions"),
         ]
     };
 }

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{Loading, NodeReport, PluginSeen, Refusal, ReplicaSeen, Standing, Table};
-use tenure_types::{Check, Epoch, FailedCheck, Incarnation, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime};
+use tenure_types::{
+    Check, Epoch, FailedCheck, Incarnation, Lsn, NodeId, Portion, StreamId, TenantId, TenantLoad, WallTime,
+};
 
 use crate::StoreError;
 use crate::column::List;
@@ -186,6 +188,10 @@ struct StoredReplica {
     memory_bytes: u64,
     #[serde(default)]
     requested_bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit_bytes: Option<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    portions: Vec<Portion>,
     clients: u64,
     /// In milliseconds since the Unix epoch.
     slots_crossed_at: Option<u64>,
@@ -206,6 +212,8 @@ impl StoredReplica {
             keys: seen.keys,
             memory_bytes: seen.memory_bytes,
             requested_bytes: seen.requested_bytes,
+            limit_bytes: seen.limit_bytes,
+            portions: seen.portions.clone(),
             clients: seen.clients,
             slots_crossed_at: seen.slots_crossed_at.map(WallTime::as_unix_millis),
             access_digest: seen.access_digest,
@@ -231,6 +239,8 @@ impl StoredReplica {
             keys: self.keys,
             memory_bytes: self.memory_bytes,
             requested_bytes: self.requested_bytes,
+            limit_bytes: self.limit_bytes,
+            portions: self.portions,
             clients: self.clients,
             slots_crossed_at: self.slots_crossed_at.map(WallTime::from_unix_millis),
             access_digest: self.access_digest,

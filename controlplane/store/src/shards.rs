@@ -24,6 +24,7 @@ SELECT
     origin_moments,
     origin_file,
     lineage,
+    portion_bytes_max,
     revision
 FROM shards
 ORDER BY cluster, name";
@@ -44,9 +45,10 @@ INSERT INTO shards (
     origin_moments,
     origin_file,
     lineage,
+    portion_bytes_max,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, 1)";
 
 const UPDATE: &str = "
 UPDATE shards
@@ -64,8 +66,9 @@ SET
     origin_moments = $12,
     origin_file = $13,
     lineage = $14,
+    portion_bytes_max = $15,
     revision = revision + 1
-WHERE id = $1 AND revision = $15";
+WHERE id = $1 AND revision = $16";
 
 const DELETE: &str = "
 DELETE FROM shards
@@ -157,11 +160,13 @@ fn columns(shard: &Shard) -> Vec<Value> {
         moments,
         file,
         shard.lineage,
+        (!shard.portion_bytes_max.is_empty()).then(|| List(shard.portion_bytes_max.clone())),
     ]
 }
 
 fn shard(row: &Row) -> Result<Shard, SqlError> {
     let List(slots) = row.get("slots")?;
+    let portion_bytes_max: Option<List<u64>> = row.get("portion_bytes_max")?;
     Ok(Shard {
         id: row.get("id")?,
         cluster: row.get("cluster")?,
@@ -173,6 +178,7 @@ fn shard(row: &Row) -> Result<Shard, SqlError> {
         owned: owned(row)?,
         beginning: beginning(row)?,
         lineage: row.get("lineage")?,
+        portion_bytes_max: portion_bytes_max.map_or_else(Vec::new, |List(all)| all),
         revision: row.get("revision")?,
     })
 }

@@ -13,6 +13,7 @@ mod export;
 mod inherit;
 mod load;
 mod notify;
+mod portions;
 mod sample;
 mod undo;
 mod write;

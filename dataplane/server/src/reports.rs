@@ -149,13 +149,12 @@ impl Reports {
 }
 
 impl All {
-    /// Returns the report of a stream. A removal that a stuck worker can't complete counts as complete: the port is closed, no lease is
-    /// renewed, and the process is about to be ended.
+    /// Returns the report of a stream. A replica that a stuck worker can't remove has one until its process is ended: it still holds memory.
     fn get(&self, stream: StreamId, wanted: &BTreeMap<StreamId, ClusterName>) -> Option<ReplicaReport> {
         match self.running.get(&stream) {
             Some(report) if self.stuck.contains(&stream) => Some(ReplicaReport {
                 standing: Standing::Lapsed,
-                trouble: Some(Refused::new(wanted.get(&stream)?.clone(), Some(stream), &Stuck)),
+                trouble: (wanted.get(&stream)).map(|cluster| Refused::new(cluster.clone(), Some(stream), &Stuck)),
                 ..report.clone()
             }),
             Some(report) => Some(report.clone()),

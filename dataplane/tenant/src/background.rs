@@ -18,3 +18,10 @@ pub(crate) fn drop_in_background<T: Send + 'static>(large: T) {
     // Each of the errors contains the value.
     let _ = HELPER.try_with(|helper| helper.try_send(Box::new(large)));
 }
+
+/// Resolves when the values that this thread has passed to [`drop_in_background`] are freed.
+pub(crate) async fn freed() {
+    let (last, dropped) = tokio::sync::oneshot::channel::<()>();
+    drop_in_background(last);
+    let _ = dropped.await;
+}

@@ -3,6 +3,7 @@
 
 mod users;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -54,6 +55,8 @@ pub struct ClusterLayout {
     /// Settings.
     #[serde(with = "json")]
     pub spec: ClusterSpec,
+    /// Lower memory limit that owners take if their keys allow it. The one in `spec` stays reserved until all have.
+    pub lower_memory_bytes: Option<u64>,
     /// Certificate for clients. `None`: no TLS, for development only.
     pub tls: Option<ServerCertificate>,
     /// Shards, which together have each slot exactly once.
@@ -77,6 +80,8 @@ pub struct Resharding {
     pub spec: ClusterSpec,
     /// Whether the owner of the first parent is ordered to seal.
     pub is_sealing: bool,
+    /// For each parent: the most that each of its children may inherit from it, in their order. Empty until the children have caught up.
+    pub portion_bytes_max: BTreeMap<StreamId, Vec<u64>>,
 }
 
 impl Resharding {
@@ -116,7 +121,7 @@ pub enum PrivateKey {
         /// Schemes with which it can sign, by their numbers in TLS. The best one is first.
         schemes: Vec<u16>,
         /// Secret of the links to the replicas of each stream, which is derived from the key.
-        relay_secrets: std::collections::BTreeMap<StreamId, [u8; 32]>,
+        relay_secrets: BTreeMap<StreamId, [u8; 32]>,
     },
     /// The key itself. No message can contain it.
     #[serde(skip)]
@@ -332,6 +337,20 @@ impl ClusterLayout {
             .map(|resharding| resharding.spec)
             .or(is_in(&self.shards).then_some(self.spec));
         spec.map_or(0, |spec| spec.reserved_bytes())
+    }
+
+    /// Returns the slots that each child inherits from the shard of a stream, in their order. Empty unless that is a parent.
+    pub(crate) fn portions_of(&self, stream: StreamId) -> Vec<Slots> {
+        let parent = || self.shards.iter().find(|shard| shard.stream == stream);
+        let Some((resharding, own)) = self
+            .resharding
+            .as_ref()
+            .and_then(|plan| Some((plan, parent()?.slot_set())))
+        else {
+            return Vec::new();
+        };
+        let shared = resharding.children.iter().map(|child| child.slot_set().and(&own));
+        shared.filter(|slots| !slots.is_empty()).collect()
     }
 
     /// Returns the layout after the current resharding.

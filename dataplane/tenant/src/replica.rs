@@ -27,9 +27,11 @@ mod life;
 mod loading;
 mod loss;
 mod maintain;
+mod memory_limit;
 mod observe;
 mod own;
 mod owner_change;
+mod portions;
 mod readers;
 mod renew;
 mod replicas;
@@ -59,7 +61,7 @@ use tenure_engine::{CommandError, Image};
 use tenure_ownership::life::{Event, Life, Unavailable};
 use tenure_ownership::{Pipeline, Ticket};
 use tenure_scripts::{Compiler, UNPAUSED_MAX};
-use tenure_types::{BootTime, EvictionPolicy, Incarnation, Owner, StreamId};
+use tenure_types::{BootTime, Incarnation, Owner, StreamId};
 
 use self::export::Exports;
 use self::fit::Fit;
@@ -168,6 +170,7 @@ pub(crate) struct Replica {
     health: Health,
     fit: Fit,
     growth: Growth,
+    limited: portions::Limited,
     sleep: Sleep,
     /// Effects without a verdict, as part of the tenant's budget.
     uncommitted_bytes: Share,
@@ -210,6 +213,7 @@ impl Replica {
             health: Health::default(),
             fit: Fit::new(budget),
             growth: Growth::default(),
+            limited: portions::Limited::default(),
             sleep: Sleep::default(),
             uncommitted_bytes: budget.uncommitted_bytes.take_anyway(0),
             succession: Succession::default(),
@@ -389,7 +393,7 @@ impl Replica {
         let memory_bytes = if self.phase().is_asleep() {
             0
         } else {
-            state.image.memory_bytes()
+            state.image.lasting_bytes()
         };
         self.tallies.memory_peak(memory_bytes);
         // Data that is served stays, however large it is.
@@ -413,6 +417,8 @@ impl Replica {
             keys: state.image.keyspace().len() as u64,
             memory_bytes: memory_bytes.max(self.reporting.needed_bytes.get()) as u64,
             requested_bytes: self.growth.requested(self.clock().boot()).map_or(0, |(_, bytes)| bytes),
+            limit_bytes: Some(self.reported_limit(&state)),
+            portions: state.image.portions(),
             clients: clients.unwrap_or(0) as u64,
             slots_crossed_at: self.reporting.slots_crossed_at.get(),
             access_digest: self.frontend.access_digest.get(),
@@ -464,14 +470,10 @@ impl Replica {
         let quotas = &self.services.budget.quotas;
         quotas.set(self.cluster().tenant_spec, self.clock().boot());
         let state = &mut *self.state.borrow_mut();
-        let image = &mut state.image;
-        // If keys can be evicted, `maintain` approaches a lower limit. Otherwise writes would fail until enough were evicted.
-        let evicts = spec.eviction_policy != EvictionPolicy::NoEviction;
-        let current = image.options().memory_bytes_max.filter(|_| evicts).unwrap_or(0);
-        self.limit_memory(image, current.min(image.memory_bytes()));
-        image.set_request_bytes_max(limit(spec.request_bytes_max));
+        self.apply_memory_limit(state);
+        self.apply_portions(&mut state.image);
+        state.image.set_request_bytes_max(limit(spec.request_bytes_max));
         self.frontend.apply_limits();
-        self.growth.apply_limits(&spec);
         self.frontend.clients.wake_awaiting_memory();
         self.apply_policy(state);
     }
@@ -491,20 +493,6 @@ impl Replica {
         if !is_same || image.guest() != kind {
             image.set_guest(kind);
         }
-    }
-
-    /// Sets the eviction policy, and lowers the memory limit of the image to `bytes`, but not below that of the cluster.
-    fn limit_memory(&self, image: &mut Image, bytes: usize) {
-        let spec = self.cluster().spec;
-        let wanted = limit(spec.memory_bytes);
-        if image.options().memory_bytes_max > Some(wanted) {
-            self.signals.notify_change();
-            if bytes <= wanted {
-                // Replicas that start would load the larger snapshot first, for which their nodes reserve no memory any more.
-                self.statistics.note_snapshot_due(self.clock().wall());
-            }
-        }
-        image.set_limits(Some(bytes.max(wanted)), spec.eviction_policy);
     }
 
     /// Returns the name of the eviction policy. Attached policies have the prefix `plugin:`.

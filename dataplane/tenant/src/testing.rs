@@ -47,6 +47,7 @@ pub fn cluster() -> ClusterLayout {
         tls: None,
         shards: vec![shard("0001", 1, 0, 16_383)],
         plugins: Vec::new(),
+        lower_memory_bytes: None,
         resharding: None,
         retired: Vec::new(),
     }

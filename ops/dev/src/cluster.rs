@@ -110,6 +110,7 @@ pub(super) fn layout(api: &ApiClient, saved: &SavedSettings) -> Result<ClusterLa
         shards,
         plugins: Vec::new(),
         resharding: None,
+        lower_memory_bytes: None,
         retired: Vec::new(),
     })
 }

@@ -199,6 +199,7 @@ mod tests {
             shards: vec![shard(1), shard(2)],
             plugins: Vec::new(),
             resharding: None,
+            lower_memory_bytes: None,
             retired: Vec::new(),
         };
         Layout::of(vec![cluster])

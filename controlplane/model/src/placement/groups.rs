@@ -54,6 +54,7 @@ mod tests {
             beginning: Beginning::Empty,
             revision: Revision::FIRST,
             lineage: crate::Lineage::default(),
+            portion_bytes_max: Vec::new(),
         }
     }
 

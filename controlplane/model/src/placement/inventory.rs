@@ -132,6 +132,7 @@ impl Allocation {
                     since: replica.since,
                     quota_left: 0,
                 }),
+                bytes: world.excess_bytes(shard, replica.node),
                 ..Self::port(replica.node, replica.port)
             }));
         }

@@ -69,6 +69,7 @@ pub(crate) fn put(
         beginning: Beginning::Empty,
         revision: Revision::FIRST,
         lineage: tenure_control_model::Lineage::default(),
+        portion_bytes_max: Vec::new(),
     });
     for (node, port, state) in members {
         world.replicas.push(Replica {

@@ -172,6 +172,7 @@ pub(super) fn added_shards(
             owned: None,
             beginning,
             lineage,
+            portion_bytes_max: Vec::new(),
             revision: Revision::FIRST,
         });
         writes.extend(shard.map(|shard| Write::PutShard(shard, Expect::Absent)));

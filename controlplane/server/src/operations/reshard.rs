@@ -5,9 +5,12 @@
 //! 1. Place the children, at the addresses of the parents if possible. Snapshot the parents: the snapshots of the children are made
 //!    the same way, and old ones may be larger.
 //! 2. The children load and follow their parents.
-//! 3. When all children have caught up and all nodes have stored the plan, order the seal. The nodes switch by themselves.
+//! 3. When all children have caught up, limit what the parents may pass on. When they enforce that, and all nodes have stored the plan, order
+//!    the seal. The nodes switch by themselves.
 //! 4. When every child has an owner, make the children current. Snapshot them, and the parents a last time.
 //! 5. Retire the parents, and their replicas whose addresses no child took. `reconcile/retired` deletes the streams, and later the rows.
+
+mod portions;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -20,6 +23,7 @@ use tenure_control_model::{
 };
 use tenure_types::{ClusterSpec, EvictionPolicy, NodeId, StreamId, WallTime};
 
+use self::portions::Limits;
 use super::create_cluster::added_shards;
 use super::delete_cluster::{removals, restoring_from};
 use crate::service::{ApiError, Call, Code, Decision};
@@ -233,17 +237,38 @@ impl Reshard {
     fn load(&self, run: &mut Run<'_>, cluster: &Cluster, resharding: Resharding) -> Progress {
         let view = run.view;
         if !has_seal(view, cluster) {
-            if let Some(detail) = overflow(view, cluster, &resharding.other) {
+            let (waiting, spec) = (not_ready(view, cluster), &resharding.other);
+            // Limits that are set already stay while a child is behind for a moment.
+            let has_limits = view
+                .shards_of(cluster.id)
+                .any(|parent| !parent.portion_bytes_max.is_empty());
+            let (mut too_large, mut unlimited) = (overflow(view, cluster, spec), None);
+            match (waiting.is_none() || has_limits).then(|| Limits::of(view, cluster, spec)) {
+                Some(Limits::Exceeded(child, bytes)) => too_large = Some((child, bytes)),
+                Some(Limits::Due(writes)) if too_large.is_none() => {
+                    writes.into_iter().for_each(|write| run.write(write));
+                    unlimited = Some("the old shards get the limits of the new ones".to_owned());
+                }
+                Some(Limits::Awaited(waiting)) => unlimited = Some(waiting),
+                Some(Limits::Due(_) | Limits::Enforced) | None => {}
+            }
+            if let Some((child, bytes)) = too_large {
                 discard(view, cluster).into_iter().for_each(|write| run.write(write));
+                let detail = format!(
+                    "the new shard {} would use at least {}, but has {}, so the cluster keeps its shards: ask for more memory. Keys with the same \
+                     hash tag are always in one shard",
+                    child.name,
+                    size(bytes),
+                    size(spec.memory_bytes)
+                );
                 return Progress::failed("memory-in-use", detail);
             }
-            let waiting = not_ready(view, cluster);
             let generation = self.generation.or(Some(view.generation)).filter(|_| waiting.is_none());
             run.remember(&Self { generation, ..*self });
             // Every node needs the plan, and the certificate that names the children's hosts.
             let behind = generation.and_then(|generation| without_generation(view, generation));
             let behind = behind.map(|node| format!("{} does not know the new shards yet", data_node(node)));
-            if let Some(waiting) = waiting.or(behind) {
+            if let Some(waiting) = waiting.or(behind).or(unlimited) {
                 return Progress::At(LOAD, waiting);
             }
             // A parent may have failed over meanwhile, and a node may have been drained.
@@ -296,18 +321,14 @@ fn has_seal(view: &View, cluster: &Cluster) -> bool {
     view.shards_of(cluster.id).any(is_sealed) || children.any(|child| view.owned(child).is_some())
 }
 
-/// Returns an error message if the keys of a child exceed its memory.
-fn overflow(view: &View, cluster: &Cluster, spec: &ClusterSpec) -> Option<String> {
+/// Returns a child whose keys exceed its memory, with their size.
+fn overflow<'v>(view: &'v View, cluster: &Cluster, spec: &ClusterSpec) -> Option<(&'v Shard, u64)> {
     view.shards_in(cluster.id, Stage::Next).find_map(|child| {
-        let seen = view.members_of(child.id).filter_map(|replica| view.seen(child, replica.node));
-        let used = seen.map(|seen| seen.memory_bytes).max().filter(|used| *used > child_bytes_max(spec))?;
-        Some(format!(
-            "the new shard {} would use at least {}, but has {}, so the cluster keeps its shards: ask for more memory. Keys with the same hash tag are \
-             always in one shard",
-            child.name,
-            size(used),
-            size(spec.memory_bytes)
-        ))
+        let seen = view
+            .members_of(child.id)
+            .filter_map(|replica| view.seen(child, replica.node));
+        let used = seen.map(|seen| seen.memory_bytes).max()?;
+        (used > child_bytes_max(spec)).then_some((child, used))
     })
 }
 
@@ -359,6 +380,12 @@ fn discard(view: &View, cluster: &Cluster) -> Vec<Write> {
         resharding: None,
         ..cluster.clone()
     })];
+    for parent in (view.shards_of(cluster.id)).filter(|parent| !parent.portion_bytes_max.is_empty()) {
+        writes.push(Write::shard(Shard {
+            portion_bytes_max: Vec::new(),
+            ..parent.clone()
+        }));
+    }
     for child in view.shards_in(cluster.id, Stage::Next) {
         writes.push(Write::shard(child.in_stage(Stage::Retired { at: view.now })));
         writes.extend(view.members_of(child.id).map(|replica| replica.removed(view.now)));

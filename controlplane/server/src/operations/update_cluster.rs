@@ -2,15 +2,16 @@
 //! Guarantees that a request is refused as a whole, or that all its settings are written at once. The URL stays, and so do the primaries
 //! whose nodes have room. No node applies a memory limit for which it has no room.
 //!
-//! 1. The request writes the settings, and places new replicas. If some have to move, nodes keep the old memory limit until they have. They
-//!    also keep a higher limit until a cluster that can sleep is awake: only then the size of its keys is known.
+//! 1. The request writes the settings, and places new replicas. If some have to move, nodes keep the old memory limit until they have. A
+//!    higher limit stays reserved until the nodes have confirmed the lower one: see `lowering`.
 //! 2. The nodes apply the settings. That also shows which nodes work: a primary may have died just before the request.
 //! 3. Surplus replicas are removed, also if the operation fails or is cancelled.
-//! 4. The operation waits for replicas to start or stop, and for keys to be evicted.
+//! 4. The operation waits for replicas to start or stop.
 //!
 //! A request with another number of shards starts the operation of `reshard` instead.
 
 mod checks;
+pub(crate) mod lowering;
 mod replicas;
 
 use std::collections::BTreeSet;
@@ -19,11 +20,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{
-    Change, Cluster, ClusterId, ClusterState, Expect, Lock, Lowered, NodeReport, Operation, Plugin, Role, Shard, Write,
-    size,
+    Change, Cluster, ClusterId, ClusterState, Expect, Lock, Lowered, NodeReport, Operation, Plugin, Role, Write,
 };
 use tenure_types::{Allowed, ClusterMode, ClusterSpec, StreamId, User};
 
+use self::lowering::Lowering;
 use super::create_cluster::{body, create, streams};
 use super::plugins::{attaching, detaching};
 use super::reshard;
@@ -41,10 +42,10 @@ use crate::{moves, reader, settings};
 const APPLY: &str = "apply on nodes";
 // The other steps are left out if the change doesn't need them.
 const WAKE: &str = "wake up";
+const FREE: &str = "free memory";
 const MOVE: &str = "move replicas";
 const START: &str = "start replicas";
 const STOP: &str = "stop replicas";
-const EVICT: &str = "evict keys";
 
 const GROWN: &str = "it needed more memory than its node had";
 
@@ -277,6 +278,10 @@ fn plan(
     if new.memory_bytes < old.memory_bytes && !reshards {
         after.lowered = Some(lowered(view, before));
     }
+    let reserved = stored.reserving_spec();
+    if concerns_nodes && (stored.awaits_lowering() || new.memory_bytes < old.memory_bytes) {
+        after.held_memory_bytes = Some(reserved.memory_bytes).filter(|bytes| *bytes > new.memory_bytes);
+    }
     if concerns_nodes || after != *before {
         let message = format!(
             "cluster {} changes: {}",
@@ -287,8 +292,11 @@ fn plan(
         if reshards {
             after.resharding = Some(reshard::begun(view, before.id, new));
         }
-        // The current shards keep their settings during a resharding.
-        let spec = after.resharding.map_or(new, |_| stored.spec);
+        // The current shards keep their settings during a resharding. A limit that was about to shrink by itself stays.
+        let spec = after.resharding.map_or(new, |_| stored.reserving_spec());
+        if reshards {
+            after.held_memory_bytes = None;
+        }
         let row = Cluster { spec, ..after.clone() };
         change.writes.extend([Write::cluster(row), Write::AddEvent(event)]);
     }
@@ -302,18 +310,17 @@ fn plan(
         settings::permit(call, view, call.tenant(view)?, &new, Some(&old))?;
         return reshard::plan(call, view, change, &after, streams);
     }
-    let evicts = checks::check_keys_fit(view, before, &new)?;
+    if new.memory_bytes < old.memory_bytes {
+        checks::check_keys_fit(view, view.shards_of(before.id), &new)?;
+    }
     if call.get(FORCE.0) != Some("true") {
         checks::check_mode(view, before, &new)?;
     }
-    settings::permit(call, view, call.tenant(view)?, &new, Some(&old))?;
-    make_room(view, &mut change, &mut after, &old)?;
-    let wakes = new.memory_bytes < old.memory_bytes && old.sleep_after().is_some();
-    if wakes {
-        after.held_memory_bytes = Some(old.memory_bytes);
-        after.revision = after.revision.next();
-        change.writes.push(Write::cluster(after.clone()));
-    }
+    let tenant = call.tenant(view)?;
+    settings::permit(call, view, tenant, &new, Some(&old))?;
+    // Replicas that are added together with a lower limit count with the old one, which may stay.
+    settings::check_limits(view, tenant, &after.reserving_spec(), Some(&reserved))?;
+    make_room(view, &mut change, &mut after, &reserved)?;
     if new.mode() == ClusterMode::Cluster {
         change.writes.extend(replicas::own_ports(&view.after(&change), &after)?);
     }
@@ -324,11 +331,11 @@ fn plan(
         return Decision::of_cluster(view, change, before.id, None);
     }
     let operation = operation(view, before, |step| match step {
-        WAKE => wakes,
-        MOVE => after.held_memory_bytes.is_some() && !wakes,
+        WAKE => after.awaits_lowering() && old.sleep_after().is_some(),
+        FREE => after.awaits_lowering(),
+        MOVE => after.held_memory_bytes.is_some() && !after.awaits_lowering(),
         START => new.replicas > old.replicas,
         STOP => new.replicas < old.replicas,
-        EVICT => evicts || wakes,
         _ => true,
     });
     Decision::start(view, change, &operation)
@@ -341,13 +348,14 @@ pub(crate) fn resize(view: &View, before: &Cluster, memory_bytes: u64) -> Result
     after.spec.memory_bytes = memory_bytes;
     if memory_bytes < before.spec.memory_bytes {
         after.lowered = Some(lowered(view, before));
+        after.held_memory_bytes = Some(before.spec.memory_bytes);
     }
     let tenant = view.tenant(before.tenant).ok_or_else(ApiError::internal)?;
     settings::check_limits(view, tenant, &after.spec, Some(&before.spec))?;
     // Quotas and room were checked in this generation.
     let mut change = Change::from(Write::ExpectGeneration(view.generation)).with(Write::cluster(after.clone()));
     make_room(view, &mut change, &mut after, &before.spec)?;
-    if after.held_memory_bytes.is_none() {
+    if after.held_memory_bytes.is_none() || after.awaits_lowering() {
         return Ok(change);
     }
     if let Some(holder) = view.holder_of(&Lock::cluster(before.id)) {
@@ -435,7 +443,7 @@ pub(crate) struct UpdateCluster {
 
 impl Workflow for UpdateCluster {
     const KIND: &'static str = "update-cluster";
-    const STEPS: &'static [&'static str] = &[WAKE, MOVE, APPLY, START, STOP, EVICT];
+    const STEPS: &'static [&'static str] = &[WAKE, FREE, MOVE, APPLY, START, STOP];
 
     fn advance(&self, run: &mut Run<'_>) -> Progress {
         let view = run.view;
@@ -443,7 +451,7 @@ impl Workflow for UpdateCluster {
             return Progress::failed("superseded", "the cluster was deleted");
         };
         if cluster.awaits_lowering() {
-            return self.wake(run, cluster);
+            return self.lower(run, cluster);
         }
         if cluster.held_memory_bytes.is_some() {
             return self.move_replicas(run, cluster);
@@ -478,25 +486,11 @@ impl Workflow for UpdateCluster {
             .filter(|replica| replica.since >= run.operation.created_at);
         let starting =
             added.find_map(|replica| not_started(view, cluster, replica).or_else(|| not_following(view, replica)));
-        let waits = [
-            (START, starting),
-            (STOP, still_hosted(view, cluster)),
-            (EVICT, evicting(view, cluster)),
-        ];
+        let waits = [(START, starting), (STOP, still_hosted(view, cluster))];
         for (step, waiting) in waits.into_iter().filter(|(step, _)| run.has_step(step)) {
             if let Some(waiting) = waiting {
                 return Progress::At(step, waiting);
             }
-        }
-        if run.has_step(EVICT) {
-            let lowered = cluster.lowered.map(|lowered| Lowered {
-                at: view.now,
-                ..lowered
-            });
-            run.write(Write::cluster(Cluster {
-                lowered,
-                ..cluster.clone()
-            }));
         }
         run.event("cluster-updated", format!("cluster {} was changed", cluster.name));
         Progress::Done(done)
@@ -539,53 +533,34 @@ impl UpdateCluster {
         if let Some(waiting) = moving.or(starting).or_else(|| still_hosted(view, cluster)) {
             return Progress::At(MOVE, waiting);
         }
-        self.apply_limit(run, cluster)
-    }
-
-    /// Waits until all shards are awake, and then gives nodes the lower memory limit if the keys allow it.
-    fn wake(&self, run: &mut Run<'_>, cluster: &Cluster) -> Progress {
-        let view = run.view;
-        // A primary without the change may be about to fall asleep.
-        let is_awake = |shard: &Shard| {
-            let report = view.primary_of(shard).and_then(|node| view.report_of(node));
-            view.is_served(shard) && report.map(|report| report.applied_generation) >= self.rollout
-        };
-        if let Some(shard) = view.shards_of(cluster.id).find(|shard| !is_awake(shard)) {
-            return Progress::At(
-                WAKE,
-                format!("shard {} is waking, to show the size of its keys", shard.name),
-            );
-        }
-        let before = Cluster {
-            spec: cluster.held_spec(),
+        let row = Cluster {
+            held_memory_bytes: None,
             ..cluster.clone()
         };
-        match checks::check_keys_fit(view, &before, &cluster.spec) {
-            Ok(_) => self.apply_limit(run, cluster),
-            Err(refusal) => {
-                let undone = self.cancel(view).unwrap_or_default();
+        self.apply_limit(run, Write::cluster(row))
+    }
+
+    /// Waits until the nodes have confirmed the lower memory limit, and then ends the reservation of the old one.
+    fn lower(&self, run: &mut Run<'_>, cluster: &Cluster) -> Progress {
+        match Lowering::of(run.view, cluster, self.rollout.unwrap_or(0)) {
+            Lowering::Wakes(waiting) if run.has_step(WAKE) => Progress::At(WAKE, waiting),
+            Lowering::Wakes(waiting) | Lowering::Frees(waiting) => Progress::At(FREE, waiting),
+            Lowering::Confirmed => self.apply_limit(run, lowering::confirmed(run.view, cluster)),
+            Lowering::Refused(refusal) => {
+                let undone = self.cancel(run.view).unwrap_or_default();
                 undone.writes.into_iter().for_each(|write| run.write(write));
                 Progress::failed("memory-in-use", format!("the memory limit stays: {}", refusal.detail))
             }
         }
     }
 
-    /// Gives nodes the memory limit that was held back.
-    fn apply_limit(&self, run: &mut Run<'_>, cluster: &Cluster) -> Progress {
+    /// Gives nodes the memory limit that was held back, by this write of the cluster.
+    fn apply_limit(&self, run: &mut Run<'_>, cluster: Write) -> Progress {
         let view = run.view;
         run.write(Write::ExpectGeneration(view.generation));
-        run.write(Write::cluster(Cluster {
-            held_memory_bytes: None,
-            ..cluster.clone()
-        }));
+        run.write(cluster);
         let rollout = Some(view.generation + 1);
         run.remember(&Self { rollout, ..*self });
         Progress::At(APPLY, "starting".to_owned())
     }
-}
-
-/// Returns a shard that is still above its memory limit, as a message. One that is written to is always a little above it.
-fn evicting(view: &View, cluster: &Cluster) -> Option<String> {
-    let ((shard, used), limit) = (checks::fullest(view, cluster)?, cluster.spec.memory_bytes);
-    (used > limit + limit / 16).then(|| format!("shard {} uses {} of {}", shard.name, size(used), size(limit)))
 }

@@ -324,10 +324,7 @@ mod tests {
             .iter_mut()
             .find(|seen| seen.stream == stream(1))
             .unwrap();
-        *seen = ReplicaSeen {
-            lsn: Lsn::new(lsn),
-            ..*seen
-        };
+        seen.lsn = Lsn::new(lsn);
     }
 
     #[test]

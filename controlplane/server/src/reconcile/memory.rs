@@ -1,16 +1,18 @@
 //! Changes the memory limit of clusters that have bounds for it: doubles it before writes are refused, and halves it after a long time of
 //! little use. Guarantees that a step stays within the bounds, the tenant's quotas and the room of the nodes, that each step is an event, and that
-//! the keys fit into a lower limit. Leaves to the data nodes that writes wait for a step.
+//! a lower limit counts only once the nodes have confirmed it. Leaves to the data nodes that writes wait for a step.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tenure_control_model::{Change, Cluster, ClusterId, ClusterState, Shard, Standing, Write, size};
+use tenure_control_model::{Change, Cluster, ClusterId, ClusterState, Operation, Shard, Standing, Write, size};
 use tenure_types::BootTime;
 
 use crate::history::History;
-use crate::operations::update_cluster::resize;
+use crate::operations::update_cluster::lowering::{Lowering, confirmed};
+use crate::operations::update_cluster::{UpdateCluster, resize};
 use crate::view::View;
+use crate::workflow::Workflow;
 
 /// Use of the fullest shard below which the limit shrinks, in percent. Twice as much is well below the threshold for growth.
 const SHRINK_PERCENT: u64 = 30;
@@ -52,6 +54,9 @@ impl Memory {
 
     fn plan_cluster(&mut self, view: &View, history: &History, cluster: &Cluster) -> Option<Change> {
         let (id, spec) = (cluster.id, &cluster.spec);
+        if cluster.awaits_lowering() && view.operations_of(id).all(|operation| !updates(operation)) {
+            return end_shrinking(view, cluster);
+        }
         let (limit, max) = (cluster.held_spec().memory_bytes, spec.memory_bytes_max?);
         let after = |finding, pause| (finding, [limit, max], view.boot.saturating_add(pause));
         if cluster.held_memory_bytes.is_some() {
@@ -165,6 +170,35 @@ fn shrink(view: &View, cluster: &Cluster, fullest: &Usage<'_>) -> Option<Change>
     let message = format!("shrinks from {} to {}: {}", size(limit), size(bytes), fullest.text());
     let change = resize(view, cluster, bytes).ok()?;
     Some(change.with(event(view, cluster, "memory-shrinking", &message)))
+}
+
+/// Ends a step down once the nodes have confirmed it, or takes it back if a shard needs more by now.
+fn end_shrinking(view: &View, cluster: &Cluster) -> Option<Change> {
+    let limit = cluster.spec.memory_bytes;
+    if matches!(Lowering::of(view, cluster, 0), Lowering::Confirmed) {
+        return Some(confirmed(view, cluster).into());
+    }
+    let mut usages = view
+        .shards_of(cluster.id)
+        .filter_map(|shard| Usage::of(view, shard, limit));
+    let threshold = cluster.spec.growth_threshold_bytes().unwrap_or(limit);
+    let (full, spec) = (usages.find(|usage| usage.bytes >= threshold)?, cluster.held_spec());
+    let message = format!(
+        "grows from {} to {}: {}",
+        size(limit),
+        size(spec.memory_bytes),
+        full.text()
+    );
+    let row = Cluster {
+        spec,
+        held_memory_bytes: None,
+        ..cluster.clone()
+    };
+    Some(Change::from(Write::cluster(row)).with(event(view, cluster, "memory-growing", &message)))
+}
+
+fn updates(operation: &Operation) -> bool {
+    operation.kind == UpdateCluster::KIND
 }
 
 fn event(view: &View, cluster: &Cluster, kind: &str, message: &str) -> Write {

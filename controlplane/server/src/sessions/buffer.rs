@@ -144,6 +144,8 @@ fn is_changed(before: &NodeReport, after: &NodeReport) -> bool {
             seen.epoch,
             seen.access_digest,
             seen.requested_bytes,
+            seen.limit_bytes,
+            Vec::from_iter(seen.portions.iter().map(|portion| portion.bytes_max)),
         )
     };
     (before.generation, before.applied_generation) != (after.generation, after.applied_generation)
@@ -242,7 +244,7 @@ mod tests {
             buffer.changed.notified().now_or_never().is_some()
         };
         let follows = seen(1, 1, Standing::Replica);
-        assert!(hurries(follows));
+        assert!(hurries(follows.clone()));
         assert!(!hurries(ReplicaSeen {
             keys: follows.keys + 1,
             ..follows
@@ -273,21 +275,21 @@ mod tests {
         let of = |seen: ReplicaSeen| report(1, vec![seen]);
         let before = seen(1, 1, Standing::Replica);
         assert!(!is_changed(
-            &of(before),
+            &of(before.clone()),
             &of(ReplicaSeen {
                 keys: 9,
                 lsn: None,
-                ..before
+                ..before.clone()
             })
         ));
         assert!(is_changed(
-            &of(before),
+            &of(before.clone()),
             &of(ReplicaSeen {
                 standing: Standing::Primary,
-                ..before
+                ..before.clone()
             })
         ));
-        assert!(is_changed(&of(before), &report(1, Vec::new())));
+        assert!(is_changed(&of(before.clone()), &report(1, Vec::new())));
     }
 
     #[tokio::test]

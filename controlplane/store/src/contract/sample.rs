@@ -171,6 +171,7 @@ pub(super) fn shard(cluster: &Cluster, number: u32) -> Shard {
             upto: Lsn::new(u64::MAX),
             slots: vec![SlotRange { first: 3, last: 5 }],
         }])),
+        portion_bytes_max: vec![1, 2],
         lineage: Lineage {
             depth: 2,
             began_at: Some(at(18)),
@@ -220,6 +221,11 @@ pub(super) fn report(node: u64) -> NodeReport {
         clients: 1,
         slots_crossed_at: lsn.map(|_| at(1_700_000_000_001)),
         requested_bytes: 7,
+        limit_bytes: Some(9),
+        portions: vec![tenure_types::Portion {
+            bytes: 3,
+            bytes_max: Some(4),
+        }],
         access_digest: lsn.map(|_| u64::MAX),
         snapshot_due_at: lsn.map(|_| at(1_700_000_000_003)),
     };

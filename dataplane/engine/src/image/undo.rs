@@ -45,6 +45,8 @@ pub(super) struct Undo {
     moved_bytes: usize,
     /// Memory of the data at the beginning, in bytes.
     data_bytes: usize,
+    /// The same for each portion, if they were known.
+    pub(super) portion_bytes: Vec<u64>,
     /// Memory that the notes may take beyond that, in bytes.
     excess_bytes_max: usize,
     /// Length of the effects at the beginning, and the database that they had selected.
@@ -119,6 +121,7 @@ impl Image {
             copied_bytes: 0,
             moved_bytes: 0,
             data_bytes: self.memory_bytes(),
+            portion_bytes: self.portion_bytes(),
             excess_bytes_max,
             effects: (self.effects.len(), self.effects_database),
             written: (self.written().keys.len(), self.written().all),
@@ -126,6 +129,16 @@ impl Image {
             sampled: self.sampled_count(),
             outer: self.undo.take(),
         }));
+    }
+
+    /// Bytes of memory that the data takes now, or after an undo if that is more. A paused script may have deleted much.
+    pub fn lasting_bytes(&self) -> usize {
+        (self.undoable().map(|undo| undo.data_bytes)).fold(self.memory_bytes(), usize::max)
+    }
+
+    /// Returns the notes of the changes that can be undone, the innermost first.
+    pub(super) fn undoable(&self) -> impl Iterator<Item = &Undo> {
+        std::iter::successors(self.undo.as_deref(), |undo| undo.outer.as_deref())
     }
 
     /// Keeps the changes. They become a part of the undoable changes that enclose them, if there are any.

@@ -129,10 +129,11 @@ impl Image {
         limit.saturating_add(limit.min(MARGIN_BYTES as u64))
     }
 
-    /// Bytes by which the data may still grow.
+    /// Bytes by which the data may still grow: up to the ceiling, and in a resharding up to the limits of its portions.
     pub fn room_bytes(&self) -> usize {
         let ceiling = self.ceiling_bytes().unwrap_or(usize::MAX);
-        ceiling.saturating_sub(self.memory_bytes())
+        let own = ceiling.saturating_sub(self.memory_bytes());
+        self.portion_room_bytes().map_or(own, |room| room.min(own))
     }
 
     #[inline]

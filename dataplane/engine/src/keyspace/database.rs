@@ -54,7 +54,7 @@ impl DatabaseNumber {
         self.0
     }
 
-    pub(super) fn index(self) -> usize {
+    pub(crate) fn index(self) -> usize {
         self.0.into()
     }
 

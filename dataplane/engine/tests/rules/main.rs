@@ -32,6 +32,7 @@ mod libraries;
 mod list;
 mod observers;
 mod payload;
+mod portions;
 mod rdb;
 mod rdb_export;
 mod rdb_foreign;

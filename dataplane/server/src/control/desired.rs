@@ -168,8 +168,11 @@ fn port(what: &'static str, value: u32) -> Result<Option<u16>, Invalid> {
 
 fn cluster(wire: &wire::Cluster, of: &ClusterName, refused: &mut Vec<Refused>) -> Result<ClusterLayout, Invalid> {
     let shards = |wire: &[wire::Shard]| wire.iter().map(shard).collect::<Result<Vec<_>, Invalid>>();
+    let limits = |shard: &wire::Shard| (StreamId::from_bits(shard.stream), shard.portion_bytes_max.clone());
+    let parents = &wire.shards;
     let resharding = |wire: &wire::Resharding| {
         Ok(Resharding {
+            portion_bytes_max: parents.iter().map(limits).collect(),
             children: shards(&wire.children)?,
             spec: serde_json::from_str(&wire.spec).map_err(Invalid::Spec)?,
             is_sealing: wire.is_sealing,
@@ -196,6 +199,7 @@ fn cluster(wire: &wire::Cluster, of: &ClusterName, refused: &mut Vec<Refused>) -
         seed: wire.seed,
         users: Users::new(users, certificates.map_err(Invalid::Spec)?),
         spec: serde_json::from_str(&wire.spec).map_err(Invalid::Spec)?,
+        lower_memory_bytes: wire.lower_memory_bytes,
         tls: wire.tls.as_ref().map(|shown| ServerCertificate {
             certificate_pem: shown.certificate_pem.clone(),
             key: PrivateKey::Pem(shown.key_pem.clone()),
@@ -359,6 +363,7 @@ pub(super) fn valid_cluster() -> wire::Cluster {
         tenant_name: "demo".to_owned(),
         tenant_spec: String::new(),
         users_generation: 0,
+        lower_memory_bytes: None,
         client_certificates: String::new(),
         seed: 7,
         users: r#"[{"name":"default","password_sha256":null}]"#.to_owned(),
@@ -431,6 +436,7 @@ mod tests {
                 eviction_policy: EvictionPolicy::AllKeysLru,
                 ..ClusterSpec::default()
             },
+            lower_memory_bytes: None,
             tls: Some(ServerCertificate {
                 certificate_pem: "certificate".to_owned(),
                 key: crate::layout::PrivateKey::Pem("key".to_owned()),

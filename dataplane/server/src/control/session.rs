@@ -12,7 +12,7 @@ use tenure_log::EngineVersion;
 use tenure_ownership::Standing;
 use tenure_tenant::error_chain;
 use tenure_tenant::messages::{Refused, ReplicaReport};
-use tenure_types::{BootTime, FailedCheck, Lsn, NodeId, TenantLoad, WallTime};
+use tenure_types::{BootTime, FailedCheck, Lsn, NodeId, Portion, TenantLoad, WallTime};
 use tenure_wire::control_v1::{self as wire, Down, Up, down, up};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -351,6 +351,10 @@ fn replica(report: &ReplicaReport) -> wire::ReplicaReport {
         slots_crossed_at_millis: report.slots_crossed_at.map_or(0, WallTime::as_unix_millis),
         access_digest: report.access_digest,
         requested_bytes: report.requested_bytes,
+        limit_bytes: report.limit_bytes.unwrap_or(0),
+        portions: (report.portions.iter())
+            .map(|&Portion { bytes, bytes_max }| wire::Portion { bytes, bytes_max })
+            .collect(),
         snapshot_due_at_millis: report.snapshot_due_at.map_or(0, WallTime::as_unix_millis),
     }
 }

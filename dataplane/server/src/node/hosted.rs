@@ -238,18 +238,18 @@ impl Inventory {
     /// Removes a replica, and closes its entrance at once: its worker may be busy for long.
     pub(super) fn remove(&mut self, stream: StreamId) {
         // The entrance is dropped first, so that a port offers a client that is refused from now on to the successor.
-        if let Some(running) = self
-            .replicas
-            .remove(&stream)
-            .and_then(|replica| replica.entrance.running())
-        {
-            running.link.remove(stream);
-            self.removals.insert(stream, running.ended);
-        }
+        let running = (self.replicas.remove(&stream)).and_then(|replica| replica.entrance.running());
+        let services = Arc::clone(&self.node.tenants.services);
         self.unchecked.remove(&stream);
-        let services = &self.node.tenants.services;
         services.reports.remove(stream);
-        services.room.remove(stream);
+        let Some(running) = running else {
+            return services.room.remove(stream);
+        };
+        running.link.remove(stream);
+        // Its memory is free only then.
+        let ended = running.ended.after(move || services.room.remove(stream));
+        tokio::spawn(ended.clone());
+        self.removals.insert(stream, ended);
     }
 
     /// Returns the pending removal of a stream's previous replica, if any. Fails if its worker is stuck, so that nobody waits for it.

@@ -41,6 +41,9 @@ const SILENT_TICKS_MAX: u32 = 12;
 /// Timeout for the removal of a replica. Longer than it takes to send clients away and to release an epoch without the log.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// Further time to free the keys of a removed replica, for each GiB of its limit.
+const FREEING_PER_GIB: Duration = Duration::from_secs(4);
+
 /// Maximum number of readers of the log that a tenant has. A replica has one, and up to seven while log nodes are slow.
 const TAILS_MAX: usize = 1024;
 
@@ -196,7 +199,8 @@ impl Inbox {
         let (services, mut known) = (&*self.services, lock(&self.known));
         match notice {
             Notice::Reports { reports, mut gone } => {
-                gone.retain(|stream| known.has(*stream));
+                // The report of a removed replica stays until its memory is free: see `revoke`.
+                gone.retain(|stream| (known.replicas.get(stream)).is_some_and(|own| own.removal_ticks.is_none()));
                 let reports = reports.into_iter().filter_map(|report| known.checked(report));
                 services.reports.replace(reports.collect(), gone);
             }
@@ -404,13 +408,13 @@ impl Inbox {
         } else {
             known.stuck_ticks + 1
         };
-        let removals = known
-            .replicas
-            .values_mut()
-            .filter_map(|granted| granted.removal_ticks.as_mut());
-        let removal_ticks = removals.map(|ticks| std::mem::replace(ticks, *ticks + 1)).max();
-        if interval * removal_ticks.unwrap_or(0) > REMOVAL_TIMEOUT.min(self.process.end_after) {
-            return Some(Failure::Unremoved);
+        for Granted { cluster, removal_ticks } in known.replicas.values_mut() {
+            let Some(ticks) = removal_ticks else { continue };
+            let freeing = FREEING_PER_GIB * u32::try_from(cluster.spec.memory_bytes >> 30).unwrap_or(u32::MAX);
+            if interval * std::mem::replace(ticks, *ticks + 1) > (REMOVAL_TIMEOUT + freeing).min(self.process.end_after)
+            {
+                return Some(Failure::Unremoved);
+            }
         }
         (interval * known.stuck_ticks > self.process.end_after).then_some(Failure::Stuck)
     }
@@ -515,7 +519,7 @@ impl Known {
 
     /// Returns a report if it is about a replica of the process, and makes sure that it names nothing else.
     fn checked(&self, report: ReplicaReport) -> Option<ReplicaReport> {
-        let cluster = ClusterName::of(&self.replicas.get(&report.stream)?.cluster);
+        let cluster = &self.replicas.get(&report.stream)?.cluster;
         Some(report.confined_to(cluster))
     }
 

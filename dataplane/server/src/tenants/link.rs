@@ -55,6 +55,13 @@ pub(crate) struct Running {
 #[derive(Debug, Clone)]
 pub(crate) struct Ended(Shared<BoxFuture<'static, Ending>>, Arc<Mutex<()>>);
 
+impl Ended {
+    /// Returns an end that is ready only after this function has run.
+    pub(crate) fn after(self, run: impl FnOnce() + Send + 'static) -> Self {
+        Self(self.inspect(|_| run()).boxed().shared(), Arc::default())
+    }
+}
+
 impl Future for Ended {
     type Output = Ending;
 

@@ -1,10 +1,10 @@
 //! Report of a replica for the control plane: its state, and the reason if it can't serve.
 
 use tenure_ownership::Standing;
-use tenure_types::{Check, Epoch, FailedCheck, Incarnation, Lsn, StreamId, TenantId, WallTime};
+use tenure_types::{Check, Epoch, FailedCheck, Incarnation, Lsn, Portion, StreamId, TenantId, WallTime};
 
 use crate::error_chain;
-use crate::layout::ClusterName;
+use crate::layout::{ClusterLayout, ClusterName};
 
 /// Report of a replica on this node.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -29,6 +29,10 @@ pub struct ReplicaReport {
     pub memory_bytes: u64,
     /// Memory that its writes need, if the limit has to grow for them. Otherwise 0.
     pub requested_bytes: u64,
+    /// Memory limit that it enforces, or would enforce as the owner. `None` if it doesn't run.
+    pub limit_bytes: Option<u64>,
+    /// For a parent in a resharding: the data of each of its children. Empty until all are measured.
+    pub portions: Vec<Portion>,
     /// Number of connections.
     pub clients: u64,
     /// Time when keys of different slots last met in a command or transaction. `None`: not since the replica was created.
@@ -59,6 +63,8 @@ impl ReplicaReport {
             keys: 0,
             memory_bytes: 0,
             requested_bytes: 0,
+            limit_bytes: None,
+            portions: Vec::new(),
             clients: 0,
             slots_crossed_at: None,
             snapshot_due_at: None,
@@ -71,12 +77,13 @@ impl ReplicaReport {
 
     /// Returns the report with short texts, and without anything that isn't about its own replica in this cluster.
     #[must_use]
-    pub fn confined_to(mut self, cluster: ClusterName) -> Self {
+    pub fn confined_to(mut self, layout: &ClusterLayout) -> Self {
         const TEXT_BYTES_MAX: usize = 1000;
         let short = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
         let stream = self.stream;
+        self.portions.truncate(layout.portions_of(stream).len());
         self.trouble = self.trouble.map(|trouble| Refused {
-            cluster,
+            cluster: ClusterName::of(layout),
             stream: Some(stream),
             plugin: None,
             reason: short(&trouble.reason),
@@ -98,6 +105,7 @@ impl ReplicaReport {
             self.incarnation,
             self.epoch,
             [self.access_digest, self.requested_bytes],
+            Vec::from_iter(self.portions.iter().map(|portion| portion.bytes_max)),
             [self.has_settled, self.is_waking],
             (&self.trouble, &self.failed_check),
         )

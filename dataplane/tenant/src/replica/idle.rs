@@ -15,7 +15,6 @@ use tracing::warn;
 use super::Replica;
 use super::initial_data::{NoSnapshot, check_reload};
 use crate::error_chain;
-use crate::layout::limit;
 use crate::relay::announce_activity;
 
 /// Limits of the interval between activity checks, which is a tenth of `sleep_after`. A waking replica uses the minimum.
@@ -242,10 +241,12 @@ impl Replica {
     }
 
     /// Whether work in progress keeps the replica awake without new commands.
-    fn has_work_in_progress(&self) -> bool {
+    pub(super) fn has_work_in_progress(&self) -> bool {
         let state = self.state.borrow();
-        let is_lowering = state.image.options().memory_bytes_max > Some(limit(self.cluster().spec.memory_bytes));
-        let has_work = is_lowering || state.script.is_some() || self.sampling_client.get().is_some();
+        // A sleeping replica reports no memory, so it must need no more than its reservation.
+        let has_excess = self.cluster().spec.excess_bytes(state.image.memory_bytes() as u64) > 0;
+        let is_too_large = self.is_lowering(&state) || has_excess && state.loading.is_none();
+        let has_work = is_too_large || state.script.is_some() || self.sampling_client.get().is_some();
         has_work || self.exports.status().0 || self.owner_change.has_waiting() || self.frontend.has_open_work()
     }
 }

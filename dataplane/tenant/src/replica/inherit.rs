@@ -122,7 +122,8 @@ pub(super) async fn inherit(replica: &Replica, heritage: Heritage) -> Result<(),
     Ok(())
 }
 
-/// Returns the free memory of a child, in bytes. `None` once the seal is ordered: the child must then finish, whatever its size.
+/// Returns the free memory of a child, in bytes. `None` once the seal is ordered: the child must then finish, and its parents have kept its
+/// [portions](super::portions) small enough.
 pub(super) fn room_bytes(replica: &Replica) -> Option<usize> {
     let layout = replica.topology.layout();
     layout.resharding.as_ref().filter(|resharding| !resharding.is_sealing)?;

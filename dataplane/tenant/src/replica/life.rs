@@ -18,6 +18,7 @@ use super::idle::track_activity;
 use super::invalidate::send_invalidations;
 use super::own::{Ended, own, stopped};
 use super::owner_change::wake_waiting;
+use super::portions::count_portions;
 use super::readers::shed_readers;
 use super::renew::receive_renewals;
 use super::sleep::{sleep_due, track_wakeups, wake};
@@ -56,6 +57,7 @@ async fn live(replica: Rc<Replica>, mut stop: watch::Receiver<bool>) {
         never = Box::pin(watch_switch(&replica)) => match never {},
         never = Box::pin(watch_freshness(&replica)) => match never {},
         never = Box::pin(shed_readers(&replica)) => match never {},
+        never = Box::pin(count_portions(&replica)) => match never {},
         never = track_wakeups(&replica) => match never {},
         never = run_frontend(&replica) => match never {},
     };
@@ -136,7 +138,7 @@ async fn follow_until_taken(replica: &Replica) -> Result<super::take_over::Taken
             // Check sleep first, so that a released, idle shard is neither woken nor taken over.
             biased;
             () = sleep_due(replica) => {
-                replica.fall_asleep();
+                replica.fall_asleep().await;
                 continue;
             }
             followed = following => match followed? {},

@@ -9,16 +9,13 @@ use tenure_engine::command::Flags;
 use tenure_ownership::Standing;
 
 use super::{Replica, Turn};
-use crate::layout::{ShardLayout, limit};
+use crate::layout::ShardLayout;
 
 /// Minimum pause between passes, unless the last one reached its limit.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Work after which a pass ends: about the number of deleted keys and fields.
 const WORK_MAX: usize = 1000;
-
-/// Step in which a lower memory limit is approached, in bytes. Far less than the margin above the limit, so that no write fails.
-const LOWERING_BYTES: usize = 256 << 10;
 
 /// Runs until it is cancelled.
 pub(super) async fn maintain<T>(replica: &Replica) -> T {
@@ -52,7 +49,7 @@ pub(super) async fn maintain<T>(replica: &Replica) -> T {
                 () = changed => {}
             }
         }
-        let (lowered, expired) = (replica.lower_limit(), replica.delete_expired());
+        let (lowered, expired) = (usize::from(replica.lower_limit()) * WORK_MAX, replica.delete_expired());
         work = lowered.max(expired).max(replica.evict_excess());
     }
 }
@@ -77,17 +74,6 @@ impl Replica {
         // Consumers may be blocked on a stream that has expired.
         self.frontend.blocked.wake_if_changed();
         work
-    }
-
-    /// Takes the next step to the memory limit of the cluster, once the keys of the last step are being evicted. Returns the work.
-    fn lower_limit(&self) -> usize {
-        let image = &mut self.state.borrow_mut().image;
-        let is_reached = image.options().memory_bytes_max <= Some(limit(self.cluster().spec.memory_bytes));
-        if is_reached || image.excess_bytes() >= LOWERING_BYTES {
-            return 0;
-        }
-        self.limit_memory(image, image.memory_bytes().saturating_sub(LOWERING_BYTES));
-        WORK_MAX
     }
 
     /// Evicts keys if the memory limit is exceeded, because a shard must not keep its margin while nobody writes. Returns the work.

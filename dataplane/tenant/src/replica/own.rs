@@ -372,6 +372,7 @@ impl Replica {
             if let Some(pipeline) = state.pipeline.as_deref_mut() {
                 pipeline.loaded();
             }
+            self.apply_memory_limit(&mut state);
         }
         self.reporting.news.report_now();
         self.signals.notify_change();

@@ -24,11 +24,15 @@ use tracing::{info, warn};
 use super::Replica;
 use super::idle::TICK_MIN;
 use super::loading::Progress;
+use crate::background::freed;
 use crate::messages::Notice;
 use crate::relay::is_unreachable;
 
 /// Maximum delay before a sleeping replica without connections becomes dormant. Long enough for a last metrics scrape.
 const UNUSED_MAX: Duration = Duration::from_secs(60);
+
+/// Size of data that is freed so fast that nobody waits for it, in bytes.
+const FREED_AT_ONCE_BYTES: usize = 16 << 20;
 
 /// Time for which the result of a probe is cached.
 const PROBE_AGE_MAX: Duration = Duration::from_secs(1);
@@ -266,8 +270,9 @@ impl Replica {
         }
     }
 
-    /// Drops the data, frees the memory reservation, and stops polling the log.
-    pub(super) fn fall_asleep(&self) {
+    /// Drops the data, and stops polling the log. Ends the reservation once the memory is free.
+    pub(super) async fn fall_asleep(&self) {
+        let is_large = self.state.borrow().image.memory_bytes() > FREED_AT_ONCE_BYTES;
         info!(replica = ?self, "falling asleep");
         self.advance(Event::Unwanted(self.connected()));
         self.used.forget();
@@ -275,11 +280,14 @@ impl Replica {
         self.scripts.suspend();
         self.discard_data();
         self.forget_scripts_if_unused();
-        self.services.node.tell(Notice::FreeRoom(self.stream()));
         self.reporting.note_trouble(None);
         self.signals.observed.send_replace(None);
         // Falling asleep may have cancelled a probe that clients wait for.
         self.frontend.clients.wake_all();
+        if is_large {
+            freed().await;
+        }
+        self.services.node.tell(Notice::FreeRoom(self.stream()));
     }
 
     /// Frees the interpreter of a sleeping replica without clients. Connected clients may rely on its scripts: see `client/quirks.rs`.

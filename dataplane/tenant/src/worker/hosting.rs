@@ -392,6 +392,9 @@ impl Hosting {
         self.reporter.publish();
         if let Some(entrance) = left.entrance.take().filter(|_| left.restart.is_some()) {
             left.hosted.unused.get_or_init(|| entrance);
+        } else {
+            // After the image, so that the node ends the reservation only when the memory is free.
+            drop_in_background(left.hosted);
         }
     }
 

@@ -112,6 +112,7 @@ fn cluster(wasm: &[u8], module: &dyn Module, memory_bytes: u64) -> ClusterLayout
             },
             ..ClusterSpec::default()
         },
+        lower_memory_bytes: None,
         tls: None,
         shards: Vec::new(),
         plugins: vec![PluginLayout {

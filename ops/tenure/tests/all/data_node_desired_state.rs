@@ -46,6 +46,7 @@ fn desired(generation: u64, address: Option<SocketAddr>) -> Desired {
         tenant_name: "demo".to_owned(),
         tenant_spec: "{}".to_owned(),
         users_generation: 0,
+        lower_memory_bytes: None,
         seed: 7,
         client_certificates: String::new(),
         users: r#"[{"name":"default","password_sha256":null}]"#.to_owned(),

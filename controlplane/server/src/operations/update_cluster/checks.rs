@@ -14,14 +14,6 @@ use crate::view::View;
 /// Time for which keys of different slots must not have met before a switch to cluster mode. Covers weekly jobs.
 const SLOTS_CROSSED_WITHIN: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Returns the shard of a cluster that uses most memory, and how much.
-pub(super) fn fullest<'v>(view: &'v View, cluster: &Cluster) -> Option<(&'v Shard, u64)> {
-    let used = view
-        .shards_of(cluster.id)
-        .filter_map(|shard| Some((shard, used_bytes(view, shard)?)));
-    used.max_by_key(|(_, used)| *used)
-}
-
 /// Returns the memory that a shard uses, as its primary or else its replicas last reported.
 fn used_bytes(view: &View, shard: &Shard) -> Option<u64> {
     let of_primary = view.owned(shard).and_then(|(_, owner)| view.seen(shard, owner.node));
@@ -70,15 +62,17 @@ pub(super) fn check_resharding(view: &View, cluster: &Cluster, new: &ClusterSpec
     Ok(())
 }
 
-/// Checks that the keys fit into less memory, or can be evicted. Returns whether some may have to be.
-pub(super) fn check_keys_fit(view: &View, cluster: &Cluster, new: &ClusterSpec) -> Result<bool, ApiError> {
-    let is_lower = new.memory_bytes < cluster.spec.memory_bytes;
-    let Some((shard, used)) = fullest(view, cluster).filter(|(_, used)| is_lower && *used > new.memory_bytes) else {
-        return Ok(false);
+/// Checks that the keys of these shards fit into less memory, or can be evicted.
+pub(super) fn check_keys_fit<'v>(
+    view: &View,
+    shards: impl Iterator<Item = &'v Shard>,
+    new: &ClusterSpec,
+) -> Result<(), ApiError> {
+    let used = shards.filter_map(|shard| Some((shard, used_bytes(view, shard)?)));
+    let too_large = used.filter(|(_, used)| *used > new.memory_bytes && !new.eviction_policy.evicts_all());
+    let Some((shard, used)) = too_large.max_by_key(|(_, used)| *used) else {
+        return Ok(());
     };
-    if new.eviction_policy.evicts_all() {
-        return Ok(true);
-    }
     let evicts = if new.eviction_policy.is_volatile() {
         "only keys with an expiry"
     } else {

@@ -479,6 +479,7 @@ impl<'a> Adoption<'a> {
                 Some(known) => known.in_stage(lineage.stage).lineage,
                 None => lineage,
             },
+            portion_bytes_max: stored.portion_bytes_max.clone(),
             revision: known.map_or(Revision::FIRST, |known| known.revision),
         };
         row.lineage.position = stored.position;

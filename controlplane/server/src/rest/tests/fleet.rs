@@ -12,7 +12,7 @@ use tenure_control_model::{
     StreamSeen, World, Write,
 };
 use tenure_control_store::{Store, StoreError};
-use tenure_types::{Clock, Epoch, NodeId, StreamId};
+use tenure_types::{Clock, Epoch, NodeId, Portion, StreamId};
 use tokio::sync::watch;
 
 use super::platform::{CLUSTERS, PASSWORD, Reply, TestPlatform, owner_of};
@@ -39,6 +39,10 @@ pub(super) struct Fleet {
     pub(super) clients: BTreeMap<u64, u64>,
     /// Memory that the keys of shards take, by name.
     pub(super) used: BTreeMap<String, u64>,
+    /// Memory of the portions of parents, by name. The default is a byte each.
+    pub(super) portions: BTreeMap<String, Vec<u64>>,
+    /// Nodes whose tenants are busy: their reports of replicas stay as they were.
+    pub(super) busy: BTreeSet<u64>,
     owners: BTreeMap<ShardId, (Epoch, NodeId)>,
     /// Replicas that nodes host, and whether they have loaded their data.
     hosted: BTreeMap<(ShardId, NodeId), bool>,
@@ -68,6 +72,8 @@ impl Fleet {
             lacks_plugins: false,
             clients: BTreeMap::new(),
             used: BTreeMap::new(),
+            portions: BTreeMap::new(),
+            busy: BTreeSet::new(),
             owners: BTreeMap::new(),
             hosted: BTreeMap::new(),
             handovers: 0,
@@ -229,6 +235,9 @@ impl Fleet {
 
     fn report(&self, world: &World, node: NodeId) -> NodeReport {
         let seen = |shard: &Shard| {
+            if self.busy.contains(&node.get()) {
+                return world.last_report(node)?.replica(shard.stream).cloned();
+            }
             let (epoch, owner) = self.owners.get(&shard.id).copied().unzip();
             let standing = match *self.hosted.get(&(shard.id, node))? {
                 false => Standing::Loading,
@@ -239,15 +248,25 @@ impl Fleet {
                 true => Standing::Replica,
             };
             let standing_seen = crate::testing::seen(node.get(), 1, standing);
+            let memory_bytes = *self.used.get(&shard.name).unwrap_or(&standing_seen.memory_bytes);
+            let cluster = world.cluster(shard.cluster)?;
+            let (held, lower) = (cluster.held_spec().memory_bytes, cluster.spec.memory_bytes);
+            let fits = standing != Standing::Primary || memory_bytes <= lower;
+            let sizes = self.portions.get(&shard.name);
+            let portion = |index: usize| Portion {
+                bytes: sizes.map_or(1, |sizes| sizes[index]),
+                bytes_max: shard.portion_bytes_max.get(index).copied(),
+            };
+            let children = world
+                .children_of(shard)
+                .filter(|_| shard.lineage.stage == Stage::Current);
             Some(ReplicaSeen {
+                limit_bytes: Some(if fits { held.min(lower) } else { held }),
+                portions: (0..children.count()).map(portion).collect(),
                 stream: shard.stream,
                 incarnation: owner_of(node).incarnation,
                 epoch: epoch.unwrap_or(Epoch::new(0)),
-                memory_bytes: self
-                    .used
-                    .get(&shard.name)
-                    .copied()
-                    .unwrap_or(standing_seen.memory_bytes),
+                memory_bytes,
                 ..standing_seen
             })
         };

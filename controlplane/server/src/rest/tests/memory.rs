@@ -1,7 +1,8 @@
 //! Memory limits that change by themselves.
 
 use serde_json::{Value, json};
-use tenure_types::Clock;
+use tenure_control_model::quota_use;
+use tenure_types::{Clock, Quota};
 use tenure_wire::control_v1::{ReplicaTraffic, Traffic};
 
 use super::fleet::Fleet;
@@ -275,4 +276,76 @@ async fn the_limit_grows_in_every_phase_of_a_resharding() {
         "RUNNING",
         "it waits for snapshots"
     );
+}
+
+impl Fleet {
+    async fn quota_used_mib(&self) -> u64 {
+        let world = self.world().await;
+        quota_use(&world, &[], &world.tenants[0], Quota::Memory).used / MIB
+    }
+}
+
+#[tokio::test]
+async fn the_old_limit_counts_until_every_replica_has_confirmed_the_lower_one() {
+    for busy in [1, 2] {
+        let mut fleet = Fleet::new().await;
+        fleet.create("shop", 1, 2, 1024).await;
+        fleet.busy.insert(busy);
+        let reply = fleet.patch(SHOP, &json!({"memory_bytes": 256 * MIB})).await;
+        let waiting = format!("shard 0001 uses 500 bytes of 256 MiB on data-{busy}");
+        assert_eq!(fleet.detail_after(5, &reply).await, waiting);
+        assert_eq!(fleet.quota_used_mib().await, 3 * 1024);
+        fleet.busy.clear();
+        assert_eq!(fleet.finish(&reply).await["state"], "SUCCEEDED");
+        assert_eq!(fleet.quota_used_mib().await, 3 * 256);
+    }
+}
+
+#[tokio::test]
+async fn keys_that_are_written_while_the_limit_is_lowered_keep_the_old_one() {
+    let mut fleet = Fleet::new().await;
+    fleet.create("shop", 1, 0, 1024).await;
+    let reply = fleet.patch(SHOP, &json!({"memory_bytes": 256 * MIB})).await;
+    assert_eq!(fleet.limit_after(3, 900).await, 1024);
+    assert_eq!(fleet.finish(&reply).await["error"]["code"], "memory-in-use");
+    assert_eq!(range(&fleet.get(SHOP).await.body)[1], Some(1024));
+}
+
+#[tokio::test]
+async fn replicas_that_come_with_a_lower_limit_need_the_quota_for_the_old_one() {
+    let mut fleet = Fleet::new().await;
+    fleet.create("shop", 1, 0, 1024).await;
+    let quota = json!({"memory_bytes_max": 1024 * MIB});
+    fleet.patch("/v1/tenants/demo", &quota).await;
+    let both = json!({"memory_bytes": 256 * MIB, "replicas": 2});
+    assert_eq!(fleet.patch(SHOP, &both).await.code(), "quota-exceeded");
+}
+
+#[tokio::test]
+async fn a_step_down_is_taken_back_if_the_shard_fills_meanwhile_and_refuses_no_change() {
+    for is_changed in [false, true] {
+        let mut fleet = Fleet::growing(json!({})).await;
+        assert_eq!(fleet.limit_after(3, 500).await, 1024);
+        fleet.limit_after(1, 1).await;
+        fleet.busy.extend([1, 2, 3]);
+        while !fleet.world().await.clusters[0].awaits_lowering() {
+            fleet.second().await;
+        }
+        assert_eq!(
+            (fleet.limit_after(3, 1).await, fleet.quota_used_mib().await),
+            (1024, 1024)
+        );
+        let change = json!({"restore_window_seconds": 0});
+        let reply = is_changed.then(|| fleet.patch(SHOP, &change));
+        let reply = futures::future::OptionFuture::from(reply).await;
+        fleet.busy.clear();
+        assert_eq!(
+            fleet.limit_after(3, if is_changed { 1 } else { 700 }).await,
+            if is_changed { 512 } else { 1024 }
+        );
+        assert!(!fleet.world().await.clusters[0].awaits_lowering());
+        if let Some(reply) = reply {
+            assert_eq!(fleet.finish(&reply).await["state"], "SUCCEEDED");
+        }
+    }
 }

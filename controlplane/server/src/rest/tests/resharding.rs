@@ -476,3 +476,62 @@ async fn between_the_seals_a_moment_is_restored_from_old_and_new_shards() {
     let body = json!({"shards": 1, "restore": {"cluster": "shop", "at": time(at)}});
     assert_eq!(fleet.sources("a", body).await, ["0003+0001[5461-8191]+0002"]);
 }
+
+impl Fleet {
+    /// Returns the limits of the portions of all shards after some seconds, in MiB.
+    async fn portion_limits(&mut self) -> Vec<u64> {
+        for _ in 0..8 {
+            self.step(true).await;
+        }
+        let world = self.world().await;
+        let limits = world.shards.iter().flat_map(|shard| &shard.portion_bytes_max);
+        limits.map(|bytes| bytes / MIB).collect()
+    }
+}
+
+#[tokio::test]
+async fn the_seal_waits_until_all_parents_share_the_ceiling_of_their_child() {
+    let mut fleet = Fleet::with_two_shards().await;
+    let sizes = |first, second| {
+        [
+            ("0001".to_owned(), vec![first * MIB]),
+            ("0002".to_owned(), vec![second * MIB]),
+        ]
+    };
+    fleet.portions = sizes(200, 8).into();
+    let reply = fleet.begin_resharding(1).await;
+    while fleet.world().await.shards[0].portion_bytes_max.is_empty() {
+        fleet.step(true).await;
+    }
+    let world = fleet.world().await;
+    let follower = (world.members_of(world.shards[1].id)).find(|replica| replica.node != world.shards[1].preferred);
+    fleet.busy.insert(follower.unwrap().node.get());
+    // The child has 256 MiB, and a margin of 16.
+    assert_eq!(fleet.portion_limits().await, [232, 40]);
+    assert_eq!(fleet.phase().await, Some(Phase::Loading));
+    fleet.portions = sizes(200, 36).into();
+    assert_eq!(fleet.portion_limits().await, [218, 54]);
+    fleet.busy.clear();
+    assert_eq!(fleet.portion_limits().await, [0; 0]);
+    assert_eq!(fleet.finish(&reply).await["state"], "SUCCEEDED");
+}
+
+#[tokio::test]
+async fn what_is_written_before_the_limits_arrive_ends_the_resharding_if_it_is_too_much() {
+    let mut fleet = Fleet::with_two_shards().await;
+    let reply = fleet.begin_resharding(4).await;
+    while fleet.world().await.shards[0].portion_bytes_max.is_empty() {
+        fleet.step(true).await;
+    }
+    // The children have not seen it yet.
+    fleet.portions.insert("0002".to_owned(), vec![1, 260 * MIB]);
+    assert_eq!(fleet.portion_limits().await, [0; 0]);
+    let error = &fleet.finish(&reply).await["error"];
+    assert!(
+        error["detail"]
+            .as_str()
+            .unwrap()
+            .contains("0006 would use at least 260 MiB"),
+        "{error}"
+    );
+}

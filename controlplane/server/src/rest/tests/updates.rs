@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tenure_control_model::{Role, Snapshotter, Standing, Write};
+use tenure_control_model::{NodeReport, Role, Snapshotter, Standing, Write};
 use tenure_types::{Clock, NodeId};
 
 use super::platform::{CLUSTERS, MIB, PASSWORD, Reply, SHOP, TestPlatform};
@@ -17,6 +17,10 @@ impl TestPlatform {
         let reply = self.patch(SHOP, &body).await;
         assert_eq!(reply.is(), (202, ""), "{}", reply.text);
         self.report_all(NodeId::new(1)).await;
+        // A lower limit takes two rounds.
+        if self.drive().await.is_some() {
+            self.report_all(NodeId::new(1)).await;
+        }
         assert_eq!(self.drive().await, None);
         reply.body["cluster"].clone()
     }
@@ -154,7 +158,7 @@ async fn a_change_that_cannot_work_is_refused_with_its_figures_and_changes_nothi
 }
 
 #[tokio::test]
-async fn the_operation_waits_for_nodes_then_for_replicas_then_for_evictions() {
+async fn the_operation_waits_for_evictions_then_for_nodes_then_for_replicas() {
     let platform = TestPlatform::with_shop().await;
     platform.report_used(100 * MIB).await;
     platform.advance(Duration::from_millis(1), &[]).await;
@@ -167,6 +171,15 @@ async fn the_operation_waits_for_nodes_then_for_replicas_then_for_evictions() {
         reply.text
     );
     let waits = async || platform.drive().await.unwrap_or_default();
+    platform.report_all(NodeId::new(1)).await;
+    let evicting = |report: &mut NodeReport| {
+        (report.replicas[0].memory_bytes, report.replicas[0].limit_bytes) = (20 * MIB, Some(20 * MIB));
+    };
+    platform.change_report(NodeId::new(1), evicting).await;
+    assert_eq!(waits().await, "free memory: shard 0001 uses 20 MiB of 16 MiB on data-1");
+    // As a node of 0.1.0, which confirms nothing.
+    platform.report_all(NodeId::new(1)).await;
+    platform.drive().await;
     assert_eq!(
         waits().await,
         "apply on nodes: 0 of 3 nodes have it; waiting for data-1"
@@ -199,7 +212,6 @@ async fn the_operation_waits_for_nodes_then_for_replicas_then_for_evictions() {
     );
 
     platform.report_all(NodeId::new(1)).await;
-    platform.report_used(20 * MIB).await;
     platform
         .change_report(NodeId::new(3), |report| report.replicas[0].standing = Standing::Loading)
         .await;
@@ -212,9 +224,6 @@ async fn the_operation_waits_for_nodes_then_for_replicas_then_for_evictions() {
     );
     platform.advance(Duration::ZERO, &[1, 2, 3]).await;
     platform.report_all(NodeId::new(1)).await;
-    platform.report_used(20 * MIB).await;
-    assert_eq!(waits().await, "evict keys: shard 0001 uses 20 MiB of 16 MiB");
-    platform.report_used(16 * MIB + 100).await;
     assert_eq!(waits().await, "");
     let operation = platform.get(reply.header("location")).await;
     assert_eq!(operation.body["state"], "SUCCEEDED");
@@ -285,6 +294,8 @@ async fn a_moment_from_before_the_memory_was_lowered_is_restored_with_the_memory
         )
         .await;
     let evicting = moment().await;
+    platform.report_all(NodeId::new(1)).await;
+    platform.drive().await;
     platform.report_all(NodeId::new(1)).await;
     assert_eq!(platform.drive().await, None);
     for (name, at, memory) in [("a", before, 256), ("b", evicting, 256), ("c", moment().await, 2)] {

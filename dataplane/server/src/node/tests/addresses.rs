@@ -95,6 +95,7 @@ impl Nodes {
             children,
             spec: self.layout.spec,
             is_sealing: false,
+            portion_bytes_max: [].into(),
         });
         self.apply().await;
         join_all(self.nodes.iter().map(ready)).await;
@@ -368,6 +369,7 @@ async fn a_replica_that_reads_the_seal_before_the_plan_ends_its_shard_channels()
         children: shards(60, &[primary]),
         spec: nodes.layout.spec,
         is_sealing: true,
+        portion_bytes_max: [].into(),
     });
     nodes.apply_on(0).await;
     subscriber.skip_until("sunsubscribe").await;
@@ -458,6 +460,7 @@ async fn a_child_with_a_snapshot_does_not_wait_for_a_broken_predecessor() {
         children: std::mem::replace(&mut layout.shards, parents),
         spec: layout.spec,
         is_sealing: true,
+        portion_bytes_max: [].into(),
     });
     let node = world.start(NODE, vec![layout.clone()]).await;
     reported(&node, |all| all.iter().any(|one| one.standing == Standing::Primary)).await;

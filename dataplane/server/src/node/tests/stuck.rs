@@ -80,7 +80,7 @@ async fn a_cluster_on_a_stuck_thread_can_be_deleted_and_its_port_be_given_to_ano
     assert!(metrics.unwrap().contains("tenure_workers_stuck{tenant=\"demo\"} 1"));
 
     assert_eq!(apply(&node, Vec::new()).await, []);
-    assert_eq!(node.report(), []);
+    assert_eq!(node.report().len(), 1, "it still holds its memory");
     let mut blue = named("blue", 2);
     (blue.tenant, blue.shards[0].replicas[0].address) = (TenantId::new(2), address(&red).into());
     let clusters = vec![named("red-again", 3), blue.clone()];

@@ -69,6 +69,78 @@ fn a_lower_limit_fails_no_write_while_keys_are_evicted_and_makes_a_snapshot_due(
     });
 }
 
+impl World {
+    fn request_limit(&self, bytes: Option<u64>) {
+        let mut layout = crate::layout::ClusterLayout::clone(&self.replica.cluster());
+        layout.lower_memory_bytes = bytes;
+        self.replica.topology().set_layout(layout.into());
+        self.replica.apply_limits();
+    }
+}
+
+#[test]
+fn an_owner_confirms_a_lower_limit_only_when_it_holds() {
+    run(async {
+        const LOWER: Option<u64> = Some(1 << 20);
+        let primary = World::serving().await;
+        let (follower, large) = (primary.follower().await, "SETRANGE large 3000000 x");
+        let enforced = |world: &World| world.replica.report().limit_bytes;
+        let old = enforced(&primary);
+        primary.write(large).await;
+        [&primary, &follower]
+            .into_iter()
+            .for_each(|world| world.request_limit(LOWER));
+        assert_eq!(enforced(&primary), old, "the keys don't fit");
+        primary.write("DEL large").await;
+        primary.until(|| enforced(&primary) == LOWER).await;
+        assert!(primary.command(large).0.starts_with("(error) OOM"));
+
+        primary.stop().await;
+        follower.elect().await;
+        follower.until_serving().await;
+        assert!(follower.command(large).0.starts_with("(error) OOM"));
+        follower.request_limit(None);
+        follower.write(large).await;
+    });
+}
+
+#[test]
+fn a_cache_confirms_a_lower_limit_only_when_its_keys_are_evicted() {
+    run(async {
+        let spec = ClusterSpec {
+            eviction_policy: EvictionPolicy::AllKeysLru,
+            ..ClusterSpec::default()
+        };
+        let world = World::serving_with_spec(spec).await;
+        for number in 0..50 {
+            world.write(&format!("SETRANGE {number} 100000 x")).await;
+        }
+        world.request_limit(Some(1 << 20));
+        let is_confirmed = || world.replica.report().limit_bytes == Some(1 << 20);
+        assert!(!is_confirmed());
+        world.until(is_confirmed).await;
+        assert!(world.replica.report().memory_bytes < 2 << 20);
+    });
+}
+
+#[test]
+fn a_shard_that_needs_more_than_its_reservation_stays_awake() {
+    run(async {
+        let spec = ClusterSpec {
+            memory_bytes: 64 << 20,
+            eviction_policy: EvictionPolicy::VolatileLru,
+            sleep_after_seconds: Some(3600),
+            ..ClusterSpec::default()
+        };
+        let world = World::serving_with_spec(spec).await;
+        // The margin of a policy that evicts, filled with a key that it can't evict.
+        world.write("SETRANGE large 110000000 x").await;
+        assert!(world.replica.has_work_in_progress());
+        world.write("DEL large").await;
+        assert!(!world.replica.has_work_in_progress());
+    });
+}
+
 /// Runs a sequence. Returns the number of commands that were refused for memory.
 async fn fill(actions: Vec<String>, sent: &mut Sent) -> u64 {
     let mut random = Random::new(sent.seed);

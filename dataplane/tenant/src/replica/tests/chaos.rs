@@ -299,6 +299,7 @@ impl Chaos {
             children: vec![child],
             spec: self.layout.spec,
             is_sealing: false,
+            portion_bytes_max: [].into(),
         });
         self.send_layout_to_all();
         self.start_shard(CHILD);

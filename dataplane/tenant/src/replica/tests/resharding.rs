@@ -44,6 +44,7 @@ fn layout(parents: u16, children: u16, plan: u32) -> ClusterLayout {
             children: shards(children, plan),
             spec,
             is_sealing: false,
+            portion_bytes_max: [].into(),
         }),
         spec,
         ..cluster()
@@ -69,6 +70,13 @@ impl World {
         let mut layout = ClusterLayout::clone(&self.replica.topology().layout());
         layout.resharding.as_mut().unwrap().is_sealing = true;
         self.replica.topology().set_layout(Arc::new(layout));
+    }
+
+    fn limit_portions(&self, bytes_max: &[u64]) {
+        let mut layout = ClusterLayout::clone(&self.replica.topology().layout());
+        layout.resharding.as_mut().unwrap().portion_bytes_max = [(STREAM, bytes_max.to_vec())].into();
+        self.replica.topology().set_layout(Arc::new(layout));
+        self.replica.apply_limits();
     }
 
     async fn until_close(&self) {
@@ -295,4 +303,28 @@ fn a_sealed_parent_needs_no_replica() {
     assert!(layout.check().is_err());
     layout.resharding.as_mut().unwrap().is_sealing = true;
     assert_eq!(layout.check(), Ok(()));
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn a_parent_keeps_the_limits_of_its_portions_after_a_failover() {
+    let parent = World::serving_with(setup(&layout(1, 2, 10), STREAM)).await;
+    parent.write(&format!("SETRANGE {LOW} 500000 x")).await;
+    let follower = parent.follower().await;
+    for replica in [&parent, &follower] {
+        replica.limit_portions(&[1 << 20, 200_000]);
+        let is_measured = || {
+            let portions = replica.replica.report().portions;
+            matches!(portions[..], [low, high] if low.bytes > 500_000 && high.bytes_max == Some(200_000))
+        };
+        replica.until(is_measured).await;
+    }
+    let too_large = format!("SETRANGE {HIGH} 300000 x");
+    assert!(parent.command(&too_large).0.starts_with("(error) OOM"));
+    parent.stop().await;
+    follower.elect().await;
+    follower.until_serving().await;
+    assert!(follower.command(&too_large).0.starts_with("(error) OOM"));
+    follower.write(&format!("SETRANGE {HIGH} 100000 x")).await;
+    follower.limit_portions(&[]);
+    follower.write(&too_large).await;
 }

@@ -15,7 +15,7 @@ impl Dispatch<'_, '_> {
     #[inline]
     pub(super) fn await_log(&mut self, command: Option<&Registered>, args: Args<'_>) -> Option<Wait> {
         let (behind, is_backlogged) = (self.turn.backlog(true), self.replica.is_tenant_backlogged());
-        if behind.is_none() && !is_backlogged && !self.replica.can_grow() {
+        if behind.is_none() && !is_backlogged && !self.replica.can_grow() && !self.replica.has_portion_limits() {
             return None;
         }
         let queued = self.session.transaction.as_deref();
@@ -28,7 +28,10 @@ impl Dispatch<'_, '_> {
             return Some(Wait::Log { behind });
         }
         let write_bytes = args.bytes() + queued.map_or(0, Transaction::memory_bytes);
-        (writes && (self.replica.awaits_growth(self.turn, write_bytes) || is_backlogged)).then_some(Wait::Room)
+        let (replica, turn) = (self.replica, &mut *self.turn);
+        let waits = writes
+            && (replica.awaits_growth(turn, write_bytes) || replica.awaits_switch(turn, write_bytes) || is_backlogged);
+        waits.then_some(Wait::Room)
     }
 
     /// Returns the next step if the shard can't take a request now, or `None` if it can. Fails if a script has run for too long.

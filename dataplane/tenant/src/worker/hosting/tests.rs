@@ -218,6 +218,12 @@ async fn a_replica_that_waits_for_its_start_gets_updates_and_survives_a_panic() 
 
 #[tokio::test(flavor = "local")]
 async fn the_removal_of_a_replica_is_reported_when_it_is_complete() {
+    struct Slow(std::sync::mpsc::Receiver<()>);
+    impl Drop for Slow {
+        fn drop(&mut self) {
+            let _ = self.0.recv();
+        }
+    }
     let (shared, reports) = shared();
     let mut hosting = hosting(&shared);
     let (hosted, mut removed) = hosted(&hosting);
@@ -238,8 +244,12 @@ async fn the_removal_of_a_replica_is_reported_when_it_is_complete() {
     assert_eq!(replica.report().keys, 1);
     hosting.remove(stream);
     assert_eq!((&mut removed).now_or_never(), None);
+    let (free, freeing) = std::sync::mpsc::channel::<()>();
+    drop_in_background(Slow(freeing));
     hosting.next_ended().await.unwrap();
-    assert_eq!(removed.now_or_never(), Some(None));
+    assert_eq!((&mut removed).now_or_never(), None, "its memory is not free yet");
+    drop(free);
+    assert_eq!(removed.await, None);
     assert_eq!(replica.report().keys, 0, "its data is freed in the background");
     assert!(reports.lock().unwrap().is_empty() && hosting.clusters.is_empty());
     peer.expect_end().await;
