@@ -463,7 +463,8 @@ pub struct ReplicaReport {
     /// `tenure_types::access_digest` of the users that the replica enforces. Older nodes send 0.
     #[prost(fixed64, tag = "13")]
     pub access_digest: u64,
-    /// Memory that its writes need, if its limit has to grow for them. Otherwise 0. The control plane acts on it at once.
+    /// Memory that its writes need, if its limit has to grow for them, or that a cache needs if it can't take a lower limit. Otherwise 0.
+    /// The control plane acts on it at once.
     #[prost(uint64, tag = "14")]
     pub requested_bytes: u64,
     /// Memory limit that it enforces, or would enforce as the owner: see `Cluster.lower_memory_bytes`. 0: it doesn't run, or its node is older

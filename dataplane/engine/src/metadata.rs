@@ -137,7 +137,7 @@ impl Metadata {
     }
 
     /// Bytes of memory that the metadata takes.
-    pub(crate) fn memory_bytes(&self) -> usize {
+    pub fn memory_bytes(&self) -> usize {
         let Self {
             libraries,
             scripts,

@@ -406,6 +406,7 @@ impl Replica {
         });
         let clients = self.holds_address().then(|| self.frontend.clients.len());
         let status = self.status();
+        let requested = self.growth.requested(self.clock().boot()).map(|(_, bytes)| bytes);
         ReplicaReport {
             stream: self.config.stream,
             standing: status.reported(),
@@ -416,7 +417,7 @@ impl Replica {
             loading: state.loading.as_ref().and_then(Progress::loading),
             keys: state.image.keyspace().len() as u64,
             memory_bytes: memory_bytes.max(self.reporting.needed_bytes.get()) as u64,
-            requested_bytes: self.growth.requested(self.clock().boot()).map_or(0, |(_, bytes)| bytes),
+            requested_bytes: self.unevictable_bytes(&state).or(requested).unwrap_or(0),
             limit_bytes: Some(self.reported_limit(&state)),
             portions: state.image.portions(),
             clients: clients.unwrap_or(0) as u64,

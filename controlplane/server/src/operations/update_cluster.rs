@@ -549,7 +549,7 @@ impl UpdateCluster {
             Lowering::Refused(refusal) => {
                 let undone = self.cancel(run.view).unwrap_or_default();
                 undone.writes.into_iter().for_each(|write| run.write(write));
-                Progress::failed("memory-in-use", format!("the memory limit stays: {}", refusal.detail))
+                Progress::failed("memory-in-use", format!("the memory limit stays: {refusal}"))
             }
         }
     }

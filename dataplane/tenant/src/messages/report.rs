@@ -27,7 +27,7 @@ pub struct ReplicaReport {
     pub keys: u64,
     /// Memory used by the keys.
     pub memory_bytes: u64,
-    /// Memory that its writes need, if the limit has to grow for them. Otherwise 0.
+    /// Memory that its writes need, if the limit has to grow for them, or that a cache needs if it can't take a lower limit. Otherwise 0.
     pub requested_bytes: u64,
     /// Memory limit that it enforces, or would enforce as the owner. `None` if it doesn't run.
     pub limit_bytes: Option<u64>,

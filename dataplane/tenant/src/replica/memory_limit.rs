@@ -43,13 +43,21 @@ impl Replica {
         }
     }
 
+    /// Returns the lowest limit that the owner of a cache can reach, if it is asked for a lower one.
+    pub(super) fn unevictable_bytes(&self, state: &State) -> Option<u64> {
+        let cluster = self.cluster();
+        let is_asked = is_owner(state) && cluster.spec.eviction_policy.evicts_all();
+        (is_asked && self.wanted_limit(state) > cluster.lower_memory_bytes?).then(|| limit_min(state))
+    }
+
     /// Returns the limit that the replica has or approaches. One that loads keeps the higher limit: its snapshot may be that large.
     fn wanted_limit(&self, state: &State) -> u64 {
         let (cluster, image) = (self.cluster(), &state.image);
         let is_possible = |lower: &u64| {
             let is_taken = image.options().memory_bytes_max == Some(limit(*lower));
             let bytes_max = image.ceiling_bytes().filter(|_| is_taken).unwrap_or(limit(*lower));
-            is_owner(state) && (cluster.spec.eviction_policy.evicts_all() || image.lasting_bytes() <= bytes_max)
+            let fits = image.lasting_bytes() <= bytes_max;
+            is_owner(state) && (fits || cluster.spec.eviction_policy.evicts_all() && limit_min(state) <= *lower)
         };
         (cluster.lower_memory_bytes.filter(is_possible)).unwrap_or(cluster.spec.memory_bytes)
     }
@@ -74,4 +82,9 @@ impl Replica {
 /// Whether the replica owns its shard, and has all of its data.
 fn is_owner(state: &State) -> bool {
     state.pipeline.as_deref().is_some_and(|pipeline| pipeline.has_loaded())
+}
+
+/// Returns the lowest limit that eviction can reach: libraries and scripts stay, and an eighth is left for keys.
+fn limit_min(state: &State) -> u64 {
+    state.image.metadata().memory_bytes() as u64 * 8 / 7
 }

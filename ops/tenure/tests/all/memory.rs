@@ -125,10 +125,6 @@ async fn writes_at_the_switch_of_a_resharding_take_no_shard_above_its_ceiling() 
     .await;
 
     assert!(!fill_late(client.clone(), 0.0).await);
-    let library = format!(
-        "#!lua name=large\nredis.register_function('f', function() end) --{}",
-        "x".repeat(900_000)
-    );
     let () = client.set("{a}", "fits").await.unwrap();
     let () = client.setrange("{b}", 600_000, "x").await.unwrap();
     let mut writes = pipe();
@@ -136,7 +132,7 @@ async fn writes_at_the_switch_of_a_resharding_take_no_shard_above_its_ceiling() 
         .atomic()
         .cmd("FUNCTION")
         .arg("LOAD")
-        .arg(&library)
+        .arg(library(900_000))
         .setrange("{b}", 1_500_000, "x");
     assert!(
         is_refused(writes.exec_async(&mut client).await),
@@ -150,4 +146,28 @@ async fn writes_at_the_switch_of_a_resharding_take_no_shard_above_its_ceiling() 
     for shard in plane.show("shop").shards {
         assert!(shard.replicas[0].memory_bytes < 2 << 20, "{shard:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cache_whose_libraries_do_not_fit_keeps_its_limit_and_its_keys() {
+    let plane = Plane::start("libraries", Shape::default()).await;
+    let flags = ["--mode", "standalone", "--memory", "64mb", "--eviction", "allkeys-lru"];
+    let mut client = plane.shell.create("shop", &flags).at_url().await;
+    let () = cmd("FUNCTION")
+        .arg("LOAD")
+        .arg(library(2_000_000))
+        .query_async(&mut client)
+        .await
+        .unwrap();
+    let () = client.set("key", "stays").await.unwrap();
+    let lowered = plane
+        .shell
+        .run(&["cluster", "update", "shop", "--memory", "1mb", "--wait"]);
+    lowered.assert_error(1, "no policy evicts them");
+    assert_eq!(client.get::<_, String>("key").await.unwrap(), "stays");
+}
+
+fn library(bytes: usize) -> String {
+    let comment = "x".repeat(bytes);
+    format!("#!lua name=large\nredis.register_function('f', function() end) --{comment}")
 }

@@ -3,22 +3,21 @@
 //! no proof: the keys may have grown since, or the shard may be asleep.
 
 use tenure_control_model::{Cluster, Lowered, Shard, Standing, Write, size};
-use tenure_types::NodeId;
+use tenure_types::{ClusterSpec, NodeId};
 
 use super::checks::check_keys_fit;
-use crate::service::ApiError;
 use crate::text::data_node;
 use crate::view::View;
 use crate::waits::is_lost;
 
 /// State of a lower limit on the nodes.
 pub(crate) enum Lowering {
-    /// A shard has no primary, which alone knows the size of its keys. With a message, like the next one.
+    /// A shard has no primary, which alone knows the size of its keys. With a message, like the next two.
     Wakes(String),
     /// Keys are being evicted, or a replica doesn't have the limit yet.
     Frees(String),
-    /// The keys don't fit, and can't be evicted.
-    Refused(ApiError),
+    /// The data doesn't fit, and can't be evicted.
+    Refused(String),
     /// The memory is free.
     Confirmed,
 }
@@ -34,19 +33,10 @@ impl Lowering {
                 shard.name
             ));
         }
-        let mut members = shards().flat_map(|shard| view.members_of(shard.id).map(move |row| (shard, row.node)));
-        let waiting =
-            members.find_map(|(shard, node)| unconfirmed(view, shard, node, (cluster.spec.memory_bytes, generation)));
-        // Under the new limit, keys may fill its margin. Nodes of an earlier build report no limit, so there the size has to do.
-        let is_enforced = |shard: &Shard| {
-            let seen = view.primary_of(shard).and_then(|node| view.seen(shard, node));
-            seen.and_then(|seen| seen.limit_bytes) == Some(cluster.spec.memory_bytes)
-        };
-        let open = shards().filter(|shard| !is_enforced(shard));
-        match check_keys_fit(view, open, &cluster.spec) {
-            Ok(()) => waiting.map_or(Self::Confirmed, Self::Frees),
-            Err(refusal) => Self::Refused(refusal),
-        }
+        let members = shards().flat_map(|shard| view.members_of(shard.id).map(move |row| (shard, row.node)));
+        let obstacles = members.filter_map(|(shard, node)| obstacle(view, &cluster.spec, generation, shard, node));
+        let first = obstacles.min_by_key(|obstacle| !matches!(obstacle, Self::Refused(_)));
+        first.unwrap_or(Self::Confirmed)
     }
 }
 
@@ -60,24 +50,32 @@ pub(crate) fn confirmed(view: &View, cluster: &Cluster) -> Write {
     })
 }
 
-/// Returns what a replica still has to do for a limit, as a message. A node that is lost gets the limit when it returns.
-fn unconfirmed(view: &View, shard: &Shard, node: NodeId, (limit, generation): (u64, u64)) -> Option<String> {
-    let (name, place) = (&shard.name, data_node(node));
+/// Returns what keeps a replica from confirming the limit of its cluster. A node that is lost gets the limit when it returns.
+fn obstacle(view: &View, spec: &ClusterSpec, generation: u64, shard: &Shard, node: NodeId) -> Option<Lowering> {
+    let (name, place, limit) = (&shard.name, data_node(node), size(spec.memory_bytes));
     let report = view
         .report_of(node)
         .filter(|report| report.applied_generation >= generation);
     let Some(seen) = report.and_then(|report| report.replica(shard.stream)) else {
-        return (!is_lost(view, node)).then(|| format!("waiting for shard {name} on {place}"));
+        return (!is_lost(view, node)).then(|| Lowering::Frees(format!("waiting for shard {name} on {place}")));
     };
     if matches!(seen.standing, Standing::Loading | Standing::Waking | Standing::Asleep) {
-        return Some(format!("{place} is loading shard {name}"));
+        return Some(Lowering::Frees(format!("{place} is loading shard {name}")));
     }
-    let uses = || {
-        format!(
-            "shard {name} uses {} of {} on {place}",
-            size(seen.memory_bytes),
-            size(limit)
-        )
-    };
-    seen.limit_bytes.is_some_and(|enforced| enforced != limit).then(uses)
+    // Under the new limit, keys may fill its margin.
+    if seen.limit_bytes == Some(spec.memory_bytes) {
+        return None;
+    }
+    if let (Standing::Primary, Err(refusal)) = (seen.standing, check_keys_fit(view, [shard].into_iter(), spec)) {
+        return Some(Lowering::Refused(refusal.detail));
+    }
+    if spec.eviction_policy.evicts_all() && seen.requested_bytes > spec.memory_bytes {
+        return Some(Lowering::Refused(format!(
+            "the libraries and scripts of shard {name} need {}, which is more than {limit}, and no policy evicts them: delete some first",
+            size(seen.requested_bytes)
+        )));
+    }
+    // Nodes of an earlier build report no limit, so there the size has to do.
+    let waiting = format!("shard {name} uses {} of {limit} on {place}", size(seen.memory_bytes));
+    seen.limit_bytes.map(|_| Lowering::Frees(waiting))
 }
