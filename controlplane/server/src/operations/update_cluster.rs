@@ -393,7 +393,12 @@ fn lowered(view: &View, before: &Cluster) -> Lowered {
 fn operation(view: &View, before: &Cluster, has_step: impl Fn(&str) -> bool) -> Operation {
     // The change creates the next generation. It is refused if another change did so first.
     let (rollout, cluster) = (Some(view.generation + 1), before.id);
-    let mut operation = workflow::new(view, Some(before), &UpdateCluster { rollout, cluster });
+    let update = UpdateCluster {
+        rollout,
+        cluster,
+        request_bytes_max: before.spec.request_bytes_max,
+    };
+    let mut operation = workflow::new(view, Some(before), &update);
     operation.steps.retain(|step| has_step(&step.name));
     operation
 }
@@ -439,6 +444,9 @@ pub(crate) struct UpdateCluster {
     /// Generation of the desired states with the change. `None` once the nodes have applied it.
     rollout: Option<u64>,
     cluster: ClusterId,
+    /// Size limit of requests before the change. It falls with the memory, so it comes back with it.
+    #[serde(default)]
+    request_bytes_max: u64,
 }
 
 impl Workflow for UpdateCluster {
@@ -506,8 +514,13 @@ impl Workflow for UpdateCluster {
             let rest = view.after(&Change { writes: writes.clone() });
             let added = rest.members_of_cluster(cluster.id);
             writes.extend(moves::abort(&rest, added, "the change was cancelled"));
+            let held = cluster.held_spec();
+            let restored = ClusterSpec {
+                request_bytes_max: self.request_bytes_max.max(held.request_bytes_max),
+                ..held
+            };
             writes.push(Write::cluster(Cluster {
-                spec: cluster.held_spec(),
+                spec: restored.check().map_or(held, |()| restored),
                 held_memory_bytes: None,
                 ..cluster.clone()
             }));

@@ -62,23 +62,18 @@ impl Image {
         self.with_observer(count) == Some(true)
     }
 
-    /// Returns the portions, each with the most that it has now or after an undo. Empty while that is unknown.
+    /// Returns the portions, without changes that can still be undone. One that these have taken beyond its limit shows none: it doesn't hold.
+    /// Empty while the sizes are unknown.
     pub fn portions(&self) -> Vec<Portion> {
-        let (Some(portions), mut all) = (self.keyspace.observers.get::<Portions>(), self.portion_bytes()) else {
+        let (Some(portions), now) = (self.keyspace.observers.get::<Portions>(), self.portion_bytes()) else {
             return Vec::new();
         };
-        for earlier in self.undoable().map(|undo| &undo.portion_bytes) {
-            all = all
-                .iter()
-                .zip(earlier)
-                .map(|(now, earlier)| *now.max(earlier))
-                .collect();
-        }
-        let portion = |(index, bytes)| Portion {
+        let settled = self.undoable().last().map_or(&now, |undo| &undo.portion_bytes);
+        let portion = |(index, (&bytes, now)): (usize, (&u64, &u64))| Portion {
             bytes,
-            bytes_max: portions.bytes_max.get(index).copied(),
+            bytes_max: (portions.bytes_max.get(index).copied()).filter(|max| *now <= bytes.max(*max)),
         };
-        all.into_iter().enumerate().map(portion).collect()
+        settled.iter().zip(&now).enumerate().map(portion).collect()
     }
 
     /// Bytes by which every portion may still grow. `None` if they have no limits.

@@ -103,3 +103,18 @@ fn what_an_undo_would_bring_back_still_counts() {
     shard.primary.settle();
     assert!(measured(&mut shard.primary)[0] < 1000 && shard.primary.lasting_bytes() < 10_000);
 }
+
+#[test]
+fn a_limit_that_comes_during_a_script_holds_only_once_that_has_ended() {
+    let mut shard = limited();
+    let before = shard.primary.portions();
+    shard.primary.set_portions(halves(), Vec::new());
+    shard.primary.begin_undoable(usize::MAX);
+    shard.run_alone(&format!("SETRANGE {HIGH} 900000 x")).unwrap();
+    let limits = before.iter().filter_map(|portion| portion.bytes_max).collect();
+    shard.primary.set_portions(halves(), limits);
+    let high = shard.primary.portions()[1];
+    assert_eq!((high.bytes, high.bytes_max), (before[1].bytes, None));
+    shard.primary.roll_back();
+    assert_eq!(shard.primary.portions()[1].bytes_max, before[1].bytes_max);
+}

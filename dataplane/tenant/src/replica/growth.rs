@@ -72,6 +72,14 @@ impl Replica {
         }
     }
 
+    /// Asks for memory if a new shard begins above the threshold: it has had no chance to grow.
+    pub(super) fn note_inherited(&self) {
+        let used = self.state.borrow().image.memory_bytes() as u64;
+        if self.growth.threshold_bytes.get().is_some_and(|bytes| used >= bytes) {
+            self.request_memory(used, self.clock().boot());
+        }
+    }
+
     fn request_memory(&self, bytes: u64, now: BootTime) {
         let (at, earlier_bytes) = self.growth.requested(now).unwrap_or((now, 0));
         self.growth.requested.set(Some((at, bytes.max(earlier_bytes))));

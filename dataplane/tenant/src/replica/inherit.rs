@@ -119,6 +119,7 @@ pub(super) async fn inherit(replica: &Replica, heritage: Heritage) -> Result<(),
     }
     info!(?replica, "inherited the data of the old shards");
     replica.start_with(None);
+    replica.note_inherited();
     Ok(())
 }
 

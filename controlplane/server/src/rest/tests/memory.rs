@@ -305,10 +305,11 @@ async fn the_old_limit_counts_until_every_replica_has_confirmed_the_lower_one() 
 async fn keys_that_are_written_while_the_limit_is_lowered_keep_the_old_one() {
     let mut fleet = Fleet::new().await;
     fleet.create("shop", 1, 0, 1024).await;
-    let reply = fleet.patch(SHOP, &json!({"memory_bytes": 256 * MIB})).await;
+    let before = fleet.get(SHOP).await.body;
+    let reply = fleet.patch(SHOP, &json!({"memory_bytes": MIB})).await;
     assert_eq!(fleet.limit_after(3, 900).await, 1024);
     assert_eq!(fleet.finish(&reply).await["error"]["code"], "memory-in-use");
-    assert_eq!(range(&fleet.get(SHOP).await.body)[1], Some(1024));
+    assert_eq!(fleet.get(SHOP).await.body["spec"], before["spec"]);
 }
 
 #[tokio::test]

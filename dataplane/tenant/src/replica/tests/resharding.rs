@@ -328,3 +328,17 @@ async fn a_parent_keeps_the_limits_of_its_portions_after_a_failover() {
     follower.limit_portions(&[]);
     follower.write(&too_large).await;
 }
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn a_child_that_begins_nearly_full_lets_writes_wait_for_more_memory() {
+    let mut layout = layout(1, 2, 10);
+    let children = &mut layout.resharding.as_mut().unwrap().spec;
+    (children.memory_bytes, children.memory_bytes_max) = (1 << 20, Some(1 << 30));
+    let parent = World::serving_with(setup(&layout, STREAM)).await;
+    parent.write(&format!("SETRANGE {LOW} 1000000 x")).await;
+    let child = parent.shard_on(1, &layout, 10);
+    child.until_close().await;
+    parent.order_seal();
+    child.until_serving().await;
+    assert!(child.replica.awaits_growth(&mut child.replica.begin_turn(), 10));
+}
