@@ -16,7 +16,7 @@ use crate::waits::follows;
 pub(super) enum Limits<'v> {
     /// A replica of a parent has not measured its portions, or doesn't enforce their limits yet. With a message.
     Awaited(String),
-    /// These writes set them, or share the room of the children anew.
+    /// The limits have to be set by these writes: for the first time, or because a portion has used half of its room.
     Due(Vec<Write>),
     /// This child would inherit so many bytes, which is too much.
     Exceeded(&'v Shard, u64),
