@@ -62,18 +62,21 @@ impl Image {
         self.with_observer(count) == Some(true)
     }
 
-    /// Returns the portions, without changes that can still be undone. One that these have taken beyond its limit shows none: it doesn't hold.
-    /// Empty while the sizes are unknown.
+    /// Returns the portions, without changes that can still be undone. A limit is missing if it may not hold because of these: they have passed
+    /// it, or began before the keys were counted. The size is 0 in that last case. Empty until the keys are counted.
     pub fn portions(&self) -> Vec<Portion> {
         let (Some(portions), now) = (self.keyspace.observers.get::<Portions>(), self.portion_bytes()) else {
             return Vec::new();
         };
         let settled = self.undoable().last().map_or(&now, |undo| &undo.portion_bytes);
-        let portion = |(index, (&bytes, now)): (usize, (&u64, &u64))| Portion {
-            bytes,
-            bytes_max: (portions.bytes_max.get(index).copied()).filter(|max| *now <= bytes.max(*max)),
+        let portion = |(index, now): (usize, &u64)| {
+            let (bytes, bytes_max) = (settled.get(index).copied(), portions.bytes_max.get(index).copied());
+            Portion {
+                bytes: bytes.unwrap_or(0),
+                bytes_max: bytes_max.filter(|max| bytes.is_some_and(|bytes| *now <= bytes.max(*max))),
+            }
         };
-        settled.iter().zip(&now).enumerate().map(portion).collect()
+        now.iter().enumerate().map(portion).collect()
     }
 
     /// Bytes by which every portion may still grow. `None` if they have no limits.

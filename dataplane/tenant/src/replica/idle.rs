@@ -240,12 +240,17 @@ impl Replica {
             || self.has_work_in_progress()
     }
 
+    /// Whether the cluster can sleep, but the shard needs more than its reservation. Asleep it would report no memory.
+    pub(super) fn is_too_large_to_sleep(&self) -> bool {
+        let state = self.state.borrow();
+        let has_excess = self.cluster().spec.excess_bytes(state.image.memory_bytes() as u64) > 0;
+        has_excess && state.loading.is_none() && self.sleeps_after().is_some()
+    }
+
     /// Whether work in progress keeps the replica awake without new commands.
     pub(super) fn has_work_in_progress(&self) -> bool {
         let state = self.state.borrow();
-        // A sleeping replica reports no memory, so it must need no more than its reservation.
-        let has_excess = self.cluster().spec.excess_bytes(state.image.memory_bytes() as u64) > 0;
-        let is_too_large = self.is_lowering(&state) || has_excess && state.loading.is_none();
+        let is_too_large = self.is_lowering(&state) || self.is_too_large_to_sleep();
         let has_work = is_too_large || state.script.is_some() || self.sampling_client.get().is_some();
         has_work || self.exports.status().0 || self.owner_change.has_waiting() || self.frontend.has_open_work()
     }

@@ -200,7 +200,8 @@ async fn stop_owning(replica: &Replica, epoch: Epoch) -> Ended {
         Drained::Complete | Drained::TimedOut => {}
         Drained::EpochEnded(end) => debug!(?replica, ?end, "the epoch ended before it was released"),
     }
-    if replica.may_release() {
+    // A replica that starts after a release stays asleep.
+    if replica.may_release() && !replica.is_too_large_to_sleep() {
         release(replica, epoch).await;
     } else {
         warn!(?replica, %epoch, "stopping without a release of the epoch, the next owner has to wait");

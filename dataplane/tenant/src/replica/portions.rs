@@ -11,6 +11,7 @@ use tenure_types::BootTime;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
+use super::seal::SCRIPT_TIMEOUT;
 use super::{Replica, Turn};
 
 /// Number of keys that are counted while clients wait.
@@ -29,22 +30,30 @@ const WRITE_BYTES_MIN: usize = 64 << 10;
 #[derive(Debug, Default)]
 pub(super) struct Limited(Cell<Option<BootTime>>);
 
-/// Counts the keys of the portions while the replica is a parent. Never returns.
+/// Counts the keys of the portions while the replica is a parent, and reports when their limits hold. Never returns.
 pub(super) async fn count_portions(replica: &Replica) -> Infallible {
-    let mut layouts = replica.topology.layout_changes();
+    let (mut layouts, mut reported) = (replica.topology.layout_changes(), Vec::new());
     loop {
         while replica.state.borrow_mut().image.count_portions(COUNTED_AT_ONCE) {
             replica.give_way().await;
             yield_now().await;
         }
-        if replica.is_parent() {
-            replica.reporting.news.report_now();
-            replica.frontend.clients.wake_awaiting_memory();
-            sleep(CHECK_INTERVAL).await;
-        } else {
+        if !replica.is_parent() {
             // The sender lives as long as the replica.
             let _ = layouts.changed().await;
+            continue;
         }
+        let portions = replica.state.borrow().image.portions();
+        let limits = Vec::from_iter(portions.iter().map(|portion| portion.bytes_max));
+        if limits.contains(&None) {
+            replica.end_script_if_due();
+        }
+        if limits != reported {
+            reported = limits;
+            replica.reporting.news.report_now();
+            replica.frontend.clients.wake_awaiting_memory();
+        }
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -57,6 +66,16 @@ impl Replica {
         let since = self.limited.0.get().unwrap_or_else(|| self.clock().boot());
         self.limited.0.set((!bytes_max.is_empty()).then_some(since));
         image.set_portions(layout.portions_of(stream), bytes_max);
+    }
+
+    /// Takes back a script that keeps the limits from holding, as the seal would. It might never end.
+    fn end_script_if_due(&self) {
+        let is_due = |since| self.clock().boot().elapsed_since(since) > SCRIPT_TIMEOUT;
+        if self.limited.0.get().is_some_and(is_due) && self.state.borrow().script.is_some() {
+            self.state.borrow_mut().abandon_script();
+            // Releases the hazards of its keys.
+            self.begin_turn().tick();
+        }
     }
 
     /// Whether writes have to ask [`Replica::awaits_switch`].

@@ -22,7 +22,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(4);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Maximum wait for a running script before a seal. The script is then rolled back.
-const SCRIPT_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const SCRIPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Resolves with the plan ID when the owner must seal its stream and is able to. Not before `from`.
 pub(super) async fn seal_due(replica: &Replica, from: Instant) -> u64 {

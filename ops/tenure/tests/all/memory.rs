@@ -171,3 +171,23 @@ fn library(bytes: usize) -> String {
     let comment = "x".repeat(bytes);
     format!("#!lua name=large\nredis.register_function('f', function() end) --{comment}")
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_that_never_ends_does_not_hold_up_a_resharding() {
+    let plane = Plane::start("endless", Shape::default().with_snapshots_after(64 << 20)).await;
+    let cluster = plane.shell.create("shop", &["--mode", "cluster", "--replicas", "0"]);
+    let (mut client, mut other) = (cluster.at_url().await, cluster.at_url().await);
+    let mut script = cmd("EVAL");
+    script
+        .arg("redis.call('SET', KEYS[1], 'undone') while true do end")
+        .arg(1)
+        .arg("{b}");
+    let running = tokio::spawn(async move { script.exec_async(&mut client).await });
+    until_true("the script runs", async || {
+        other.exists::<_, bool>("{b}").await.is_err()
+    })
+    .await;
+    block_in_place(|| plane.tenure("cluster update shop --shards 2 --wait"));
+    assert!(running.await.unwrap().is_err());
+    assert_eq!(cluster.client().await.get::<_, Option<String>>("{b}").await, Ok(None));
+}

@@ -138,6 +138,9 @@ fn a_shard_that_needs_more_than_its_reservation_stays_awake() {
         assert!(world.replica.has_work_in_progress());
         world.write("DEL large").await;
         assert!(!world.replica.has_work_in_progress());
+        world.write("SETRANGE large 110000000 x").await;
+        world.stop().await;
+        assert!(!world.is_released().await, "it would sleep after a restart");
     });
 }
 
