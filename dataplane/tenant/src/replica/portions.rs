@@ -53,6 +53,8 @@ pub(super) async fn count_portions(replica: &Replica) -> Infallible {
             replica.reporting.news.report_now();
             replica.frontend.clients.wake_awaiting_memory();
         }
+        // The last report may be from a moment between two checks, such as that after a load.
+        replica.reporting.news.note_activity();
         sleep(CHECK_INTERVAL).await;
     }
 }

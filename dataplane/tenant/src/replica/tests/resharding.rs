@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use tenure_ownership::Standing;
 use tenure_types::{ClusterMode, ClusterSpec, GroupId, NodeId, StreamId};
 
@@ -327,6 +328,30 @@ async fn a_parent_keeps_the_limits_of_its_portions_after_a_failover() {
     follower.write(&format!("SETRANGE {HIGH} 100000 x")).await;
     follower.limit_portions(&[]);
     follower.write(&too_large).await;
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn an_idle_parent_reports_its_portions_again_after_it_has_counted_them_anew() {
+    let parent = World::serving_with(setup(&layout(1, 2, 10), STREAM)).await;
+    let (replica, is_measured) = (&parent.replica, || !parent.replica.report().portions.is_empty());
+    parent.until(is_measured).await;
+    let news = &replica.reporting.news;
+    // Like the load of a snapshot.
+    drop(replica.take_image());
+    replica.apply_limits();
+    assert!(!is_measured());
+    let _ = (
+        news.activity.notified().now_or_never(),
+        news.urgent.notified().now_or_never(),
+    );
+    parent.until(is_measured).await;
+    assert!(
+        news.activity
+            .notified()
+            .now_or_never()
+            .or(news.urgent.notified().now_or_never())
+            .is_some()
+    );
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
