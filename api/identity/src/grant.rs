@@ -7,6 +7,7 @@
 //!   revoked 9a0e…
 //!   revoked-name data-3
 //!   snapshotters 1 2
+//!   metrics-token 77c2…
 //!   log 2 10.0.0.12:7411
 //!   settings {"host":…}
 //! ```
@@ -38,6 +39,8 @@ pub struct Grant {
     /// Snapshotters that have shown that they have the platform's object store. `None` admits all: no control plane of 0.2 or later has
     /// made the grant.
     pub snapshotters: Option<BTreeSet<NodeId>>,
+    /// Hashes of the tokens with which metrics may be read. Empty if no control plane of 0.2 or later has made the grant.
+    pub metrics_tokens: BTreeSet<Fingerprint>,
     /// Addresses that log nodes have announced. They replace those in configurations and in the quorum.
     pub log_addresses: BTreeMap<NodeId, Address>,
     /// Settings of the platform, for data nodes and snapshotters.
@@ -69,6 +72,7 @@ impl Grant {
             revoked: BTreeSet::new(),
             revoked_names: BTreeSet::new(),
             snapshotters: None,
+            metrics_tokens: BTreeSet::new(),
             log_addresses: BTreeMap::new(),
             settings: Settings::default(),
             introductions: Vec::new(),
@@ -100,6 +104,7 @@ impl Grant {
                 let ids = numbers.iter().map(|number| number.parse().ok().map(NodeId::new));
                 self.snapshotters = Some(ids.collect::<Option<_>>()?);
             }
+            ["metrics-token", hash] => drop(self.metrics_tokens.insert(Fingerprint(from_hex(hash)?))),
             ["log", node, address] => drop(
                 self.log_addresses
                     .insert(NodeId::new(node.parse().ok()?), address.parse().ok()?),
@@ -129,6 +134,7 @@ impl fmt::Display for Grant {
                 String::from_iter(ids.iter().map(|id| format!(" {}", id.get())))
             )?;
         }
+        (self.metrics_tokens.iter()).try_for_each(|hash| writeln!(f, "metrics-token {hash}"))?;
         self.log_addresses
             .iter()
             .try_for_each(|(node, address)| writeln!(f, "log {} {address}", node.get()))?;

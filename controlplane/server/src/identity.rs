@@ -77,6 +77,7 @@ fn grant(world: &World, subject: Subject<'_>, validity: Validity) -> Result<Gran
             .collect(),
         revoked_names: without_key.map(|row| row.name).collect(),
         snapshotters: Some(snapshotters.map(|row| row.name.id).collect()),
+        metrics_tokens: (metrics_tokens(world).map(|token| Fingerprint::of(token.as_bytes()))).collect(),
         log_addresses: live
             .iter()
             .filter_map(|row| Some((row.name.id, row.address.clone()?)))
@@ -84,6 +85,15 @@ fn grant(world: &World, subject: Subject<'_>, validity: Validity) -> Result<Gran
         settings: Settings::default(),
         introductions: Vec::new(),
     })
+}
+
+/// Returns the tokens that open the ports for metrics, the current one first. Each trusted authority for nodes has one, so a rotation of the
+/// authority replaces the token without a failed scrape.
+pub(crate) fn metrics_tokens(world: &World) -> impl Iterator<Item = String> {
+    let secrets = world
+        .trusted(Purpose::Nodes)
+        .map(|row| format!("metrics\n{}", row.key_pem));
+    secrets.map(|secret| format!("tnm_{}", Fingerprint::of(secret.as_bytes())))
 }
 
 /// Returns the hash that stands for the unknown key of a node whose name is revoked.

@@ -4,7 +4,7 @@
 //! log; nothing else here knows HTTP. `requests` and `operations` have the handlers, and `rest` translates.
 //!
 //! ```text
-//!   key ─▶ rate ─▶ tenant ─▶ role ─▶ input ─▶ permit ─▶ audit row ─▶ repeated? ─▶ handler ─▶ decide ─▶ audit outcome
+//!   key ─▶ role ─▶ rate ─▶ tenant ─▶ input ─▶ permit ─▶ audit row ─▶ repeated? ─▶ handler ─▶ decide ─▶ audit outcome
 //!                                                       └─── changes only ──┘                └── changes only ──┘
 //! ```
 
@@ -28,7 +28,7 @@ mod token;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_control_model::{ApiKey, OperationId, Tenant, TenantKey, World};
+use tenure_control_model::{ApiKey, OperationId, Tenant, World};
 use tenure_types::BootTime;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
@@ -43,7 +43,7 @@ pub(crate) use self::decide::Decision;
 pub(crate) use self::error::{ApiError, Code, limit_reached};
 pub(crate) use self::idempotency::IdempotencyKey;
 pub(crate) use self::paging::{PAGE_SIZE, PAGE_TOKEN, PAGED, Paging};
-use self::rate::{Caller, too_many};
+use self::rate::{Account, Caller, Class, too_many};
 pub(crate) use self::request::{Argument, Body, DRY_RUN, Form, IF_MATCH, Reply, Request, Schemas, Scope, Shape};
 pub use self::token::{ParseTokenError, Token};
 use crate::shared::Shared;
@@ -141,9 +141,10 @@ impl Service {
 
     /// Counts a request against the rate limits of its key, which [`authenticate`](Self::authenticate) has returned.
     pub(crate) fn admit(self: &Arc<Self>, request: &'static Request, key: ApiKey) -> Result<Admitted, ApiError> {
-        self.limits.request(&key)?;
+        let account = Account::of(&key, request);
+        self.limits.request(account)?;
         if request.is_change {
-            self.limits.change(&key, request.waits_for_cluster)?;
+            self.limits.change(account, request.waits_for_cluster)?;
         }
         let service = Arc::clone(self);
         Ok(Admitted { service, request, key })
@@ -162,18 +163,6 @@ impl Service {
             }
             sleep(CATCH_UP_MAX / 60).await;
         }
-    }
-
-    /// Waits until the tenant may run another request. Requests share one thread and a few database connections, and some cost far more
-    /// than others, so their rate alone would not keep a tenant from taking all of that.
-    async fn running_permit(&self, tenant: Option<TenantKey>) -> Result<Option<CallerPermit<'_>>, ApiError> {
-        let Some(tenant) = tenant else { return Ok(None) };
-        let permit = self
-            .running_callers
-            .wait(Caller::Tenant(tenant), RUNNING_PER_TENANT_MAX);
-        let permit = tokio::time::timeout(PERMIT_TIMEOUT, permit).await;
-        let too_many = |_| too_many(Duration::ZERO, "other requests of this tenant are still running");
-        permit.map(Some).map_err(too_many)
     }
 
     /// Acquires the permits for a plugin module. They bound the memory of concurrent and slow requests, per caller and in total.
@@ -206,12 +195,12 @@ impl Admitted {
         if !self.request.is_change {
             let mut call = self.call(authorized?, input.await?, view);
             // Long polls have a limit of their own, and get no world: each could keep another old copy of it for a minute.
-            let is_long_poll = call.get("wait").is_some();
-            if is_long_poll {
+            let _running = if call.get("wait").is_some() {
                 call.view.world = World::default();
-            }
-            let limited = self.key.tenant.filter(|_| !is_long_poll);
-            let _running = self.service.running_permit(limited).await?;
+                None
+            } else {
+                self.running_permit().await?
+            };
             return (self.request.run)(&call).await;
         }
         let of_operation = origin.operation.and_then(|id| view.operation(id)?.tenant);
@@ -244,7 +233,7 @@ impl Admitted {
         };
         // The input is read before the permits are taken, so that a slow sender delays nobody.
         let received = async { Ok::<_, ApiError>((authorized?, input.await?)) }.await;
-        let running = service.running_permit(self.key.tenant).await?;
+        let running = self.running_permit().await?;
         let changing = acquire(&service.changes, PERMIT_TIMEOUT).await?;
         let (tenant, input) = match received {
             Ok(received) => received,
@@ -264,6 +253,18 @@ impl Admitted {
             confirm(call).await?;
         }
         outcome
+    }
+
+    /// Waits until the tenant may run another request. Requests share one thread and a few database connections, and some cost far more
+    /// than others, so their rate alone would not keep a tenant from taking all of that. The last permit is for its admins.
+    async fn running_permit(&self) -> Result<Option<CallerPermit<'_>>, ApiError> {
+        let Some(tenant) = self.key.tenant else { return Ok(None) };
+        let is_admin = Account::of(&self.key, self.request).class == Class::Admin;
+        let permits_max = RUNNING_PER_TENANT_MAX - usize::from(!is_admin);
+        let permit = (self.service.running_callers).wait(Caller::Tenant(tenant), permits_max);
+        let permit = tokio::time::timeout(PERMIT_TIMEOUT, permit).await;
+        let too_many = |_| too_many(Duration::ZERO, "other requests of this tenant are still running");
+        permit.map(Some).map_err(too_many)
     }
 
     fn call(&self, tenant: Option<Tenant>, input: Input, view: View) -> Call {

@@ -1,7 +1,7 @@
 //! The interpreter: has scripts compiled, and runs them.
 //!
 //! It is Luau, which runs code for Lua 5.1: see `ops/docs/design/decisions/2026-12-23-lua.md`. Scripts can't load bytecode, since it could do
-//! anything. Leaves to `redis.luau` and `standard.luau` what scripts see, and to `limits` when they pause or stop.
+//! anything. Guarantees that a script can't change what a later one sees, except for the variables of a library. Leaves to `redis.luau` and `standard.luau` what scripts see, and to `limits` when they pause or stop.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "the values and errors of Lua are not ours to list"
@@ -78,6 +78,8 @@ pub struct Interpreter {
     host: Table,
     compiler: Arc<dyn Compiler>,
     limits: Rc<Limits>,
+    /// Settings of `cjson`, which last until the end of a script.
+    json: json::Settings,
     /// Coroutine of an ended script, for the next one.
     idle: Cell<Option<Thread>>,
     /// Memory above which all garbage is collected between two scripts, in bytes.
@@ -145,7 +147,8 @@ impl Interpreter {
         lua.globals().set_safeenv(true);
         let [redis, standard] = BUILT_IN.each_ref().map(|code| code.as_deref().map_err(Error::runtime));
         let standard = load_bytecode(&lua, STANDARD_SOURCE, standard?)?;
-        let natives = natives(&lua, options, &limits)?;
+        let (natives, json) = (natives(&lua, options, &limits)?, json::Settings::default());
+        natives.set("cjson", json::table(&lua, json.clone())?)?;
         natives.set("RESULTS_MAX", crate::libraries::RESULTS_MAX)?;
         let parts: Table = load_bytecode(&lua, GLOBALS_SOURCE, redis?)?.call((natives, standard))?;
         let (globals, helpers): (Table, _) = (parts.get("globals")?, parts.get::<Table>("helpers")?);
@@ -161,6 +164,7 @@ impl Interpreter {
             lua,
             compiler: Arc::clone(options.compiler),
             limits,
+            json,
             idle: Cell::new(None),
             collect_above: Cell::new(0),
         })
@@ -183,9 +187,7 @@ impl Interpreter {
         if self.memory_bytes() > self.collect_above.get().max(idle_bytes_max) {
             self.idle.take();
             // Fails only if a finalizer does, and scripts can't have any.
-            let _ = self
-                .set_arguments(None)
-                .and_then(|()| self.limits.collect_garbage(&self.lua));
+            let _ = self.reset(None).and_then(|()| self.limits.collect_garbage(&self.lua));
             // Garbage may take as much as what is left, but no more than a quarter of the free memory.
             let left = self.memory_bytes();
             let free = self.limits.memory_bytes_max().saturating_sub(left);
@@ -237,7 +239,7 @@ impl Interpreter {
         let end = library.iter().position(|byte| *byte == b'\n').unwrap_or(library.len());
         let code = self.load(LIBRARY, library.get(end..).unwrap_or_default())?;
         self.limits.begin_load();
-        let returned = self.set_arguments(None).and_then(|()| self.run_library.call(code));
+        let returned = self.reset(None).and_then(|()| self.run_library.call(code));
         let functions = match self.outcome(returned)? {
             (true, Value::Table(functions)) => functions,
             (_, problem) => return Err(self.raised("ERR Error registering functions: ", &problem, None)),
@@ -271,9 +273,9 @@ impl Interpreter {
             arguments.push_back(Value::Function(script.function.clone()));
             if script.is_function {
                 arguments.extend([Value::Table(keys), Value::Table(args)]);
-                self.set_arguments(None)?;
+                self.reset(None)?;
             } else {
-                self.set_arguments(Some((keys, args)))?;
+                self.reset(Some((keys, args)))?;
             }
             let reused = self.idle.take().filter(|thread| thread.reset(self.run.clone()).is_ok());
             Ok(Execution {
@@ -288,8 +290,9 @@ impl Interpreter {
         begun.map_err(|_: Error| self.out_of_memory())
     }
 
-    /// Sets or removes the global variables `KEYS` and `ARGV`.
-    fn set_arguments(&self, arguments: Option<(Table, Table)>) -> mlua::Result<()> {
+    /// Replaces what the last script has left: the settings of `cjson`, and the global variables `KEYS` and `ARGV`.
+    fn reset(&self, arguments: Option<(Table, Table)>) -> mlua::Result<()> {
+        self.json.reset();
         let (keys, args) = arguments.unzip();
         self.globals.set_readonly(false);
         let set = self.globals.raw_set("KEYS", keys);
@@ -417,7 +420,6 @@ fn natives(lua: &Lua, options: Options<'_>, limits: &Rc<Limits>) -> mlua::Result
     let Options { version, compiler, .. } = options;
     let natives = lua.create_table()?;
     natives.set("bit", bits::table(lua)?)?;
-    natives.set("cjson", json::table(lua)?)?;
     natives.set("cmsgpack", msgpack::table(lua)?)?;
     natives.set("search", search::table(lua)?)?;
     natives.set("struct", structs::table(lua)?)?;

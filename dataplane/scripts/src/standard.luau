@@ -148,9 +148,13 @@ function lua.math.min(...)
     return math.min(...)
 end
 
--- State of `lrand48` (POSIX), which Redis uses: 48 bits, in halves whose products are exact.
+-- State of `lrand48` (POSIX), which Redis uses: 48 bits, in halves whose products are exact. Each script gets its own with its first number.
 local HALF = 2 ^ 24
-local random_high, random_low = math.random(HALF) - 1, math.random(HALF) - 1
+local random_high, random_low = nil, nil
+
+local function forget_seed()
+    random_low = nil
+end
 
 local function checked_int(value, index, name)
     value = int(value)
@@ -166,6 +170,9 @@ function lua.math.randomseed(seed)
 end
 
 function lua.math.random(...)
+    if not random_low then
+        random_high, random_low = math.random(HALF) - 1, math.random(HALF) - 1
+    end
     local low = random_low * 0xECE66D + 0xB
     random_high, random_low = (random_high * 0xECE66D + random_low * 0x5DE + low // HALF) % HALF, low % HALF
     local fraction = (random_high * 2 ^ 7 + random_low // 2 ^ 17) % INT_MAX / INT_MAX
@@ -491,4 +498,4 @@ function helpers.concat(left, right)
     return if type(left_text) == "string" and type(right_text) == "string" then left_text .. right_text else left .. right
 end
 
-return lua, helpers
+return lua, helpers, forget_seed

@@ -742,3 +742,26 @@ fn equal_strings_in_the_reply_of_a_command_count_each_time() {
     assert!(repeat(300_000).is_ok());
     assert_eq!(repeat(400_000), Err(Stopped::Memory { bytes_max: 32 << 20 }.into()));
 }
+
+#[test]
+fn no_setting_or_seed_outlives_its_script() {
+    let interpreter = interpreter();
+    let result = |code: &str| run(&interpreter, code).0.unwrap();
+    let (encode, draw) = (
+        "return cjson.encode(1.23456)",
+        "return math.random(2^30) .. ' ' .. math.random(2^30)",
+    );
+    let (encoded, seeded) = (result(encode), result(&format!("math.randomseed(7) {draw}")));
+    let change = "cjson.encode_number_precision(2) math.randomseed(7)";
+    assert_ne!(result(&format!("{change} {encode}")), encoded);
+    for end in ["return 1", "error('failed')"] {
+        for (later, is_same_as, reply) in [(encode, true, &encoded), (draw, false, &seeded)] {
+            drop(run(&interpreter, &format!("{change} {end}")));
+            assert_eq!(result(later) == *reply, is_same_as, "{later} after {end}");
+        }
+    }
+    let library = "#!lua name=l\nlocal n = cjson.encode(1.23456) redis.register_function('f' .. #n, function() end)";
+    result(change);
+    let functions = interpreter.load_library(library.as_bytes(), Instant::now()).unwrap();
+    assert_eq!(&*functions[0].name, "f7");
+}

@@ -15,7 +15,7 @@
 //! metrics, probe, gateway, entrances       # the ports
 //! tenants                                  # all orders and notices
 //! reports, room, plugins, user_changes     # services for tenants
-//! process, resolver, layout, task, generated
+//! process, resolver, local_ports, layout, task, generated
 //! ```
 
 mod control;
@@ -23,6 +23,7 @@ mod entrances;
 mod gateway;
 mod generated;
 mod layout;
+mod local_ports;
 mod metrics;
 mod node;
 mod plugins;
@@ -40,6 +41,7 @@ pub use layout::{
     ClusterLayout, ClusterName, GatewayLayout, Layout, LayoutError, PluginLayout, PrivateKey, ReplicaLayout,
     Resharding, RouteLayout, ServerCertificate, ShardLayout, SlotRange, Users,
 };
+pub use local_ports::PortSettings;
 pub use metrics::Measurer;
 pub use node::{DataNode, DataNodeOptions, LogFactory, LogFactoryError, StartError};
 pub use plugins::{ModuleReader, PluginReport};

@@ -40,6 +40,7 @@ use self::hosted::{Inventory, Surroundings};
 use self::service::Service;
 use crate::entrances::Entrances;
 use crate::gateway::{Gateway, Origin};
+use crate::local_ports::{LocalPorts, PortSettings};
 use crate::metrics::{self, Measurer};
 use crate::plugins::{Attached, ModuleReader, PluginReport, PluginService};
 use crate::probe::{Path, Probes};
@@ -79,6 +80,8 @@ pub struct DataNodeOptions {
     pub zone: Arc<str>,
     /// Maximum number of connections that the node forwards, and of those of each tenant. Each needs a file descriptor. Default 10,000.
     pub connections_max: usize,
+    /// Ports for connections to other nodes. Default: those of Linux.
+    pub local_ports: PortSettings,
     /// Maximum memory for the connections of a tenant: incomplete requests, queued transactions and unread replies. Default 1 GiB.
     pub clients_memory_bytes_max: usize,
     /// Memory for the reservations of replicas. One that is asleep wakes only if it fits. Default: no limit. Since 0.1.
@@ -109,6 +112,7 @@ impl DataNodeOptions {
             listen: IpAddr::V4(Ipv4Addr::LOCALHOST),
             zone: Arc::default(),
             connections_max: 10_000,
+            local_ports: PortSettings::default(),
             clients_memory_bytes_max: 1 << 30,
             memory_bytes: u64::MAX,
             memory: Memory {
@@ -196,6 +200,7 @@ impl DataNode {
             for_watch: for_watch.runtime().clone(),
             for_signing: for_signing.runtime().clone(),
             pools: Pools::new(connections_max, clients_memory_bytes_max),
+            local_ports: LocalPorts::new(options.local_ports),
             lobby: Lobby::new(Pools::seats(connections_max, clients_memory_bytes_max)),
             seeds: Seeds::new(options.seed),
         };
@@ -212,7 +217,14 @@ impl DataNode {
         let (entrances, id) = (Entrances::default(), ForwarderId(options.seed));
         let gateway = Arc::new(Gateway::new(
             runtime,
-            Origin::new(options.node, options.listen, id, tenants.platform(), entrances.clone()),
+            Origin::new(
+                options.node,
+                options.listen,
+                id,
+                tenants.platform(),
+                entrances.clone(),
+                Arc::clone(&tenants.process.local_ports),
+            ),
             &tenants.services.watchers,
             (&tenants.process.pools, &tenants.process.lobby),
             tenants.users_lease.losses(),

@@ -17,6 +17,8 @@ use tenure_types::{StreamId, TenantId};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
+use crate::local_ports::LocalPorts;
+
 /// Maximum interval between looks at a child that was killed.
 const END_INTERVAL_MAX: Duration = Duration::from_millis(20);
 
@@ -143,6 +145,7 @@ pub(crate) struct Process {
     pub(crate) for_signing: Handle,
     /// Forwarded connections.
     pub(crate) pools: Pools,
+    pub(crate) local_ports: Arc<LocalPorts>,
     /// Connections that have not logged in, on all ports and in all processes, by source address.
     pub(crate) lobby: Lobby,
     pub(crate) seeds: Seeds,

@@ -11,13 +11,23 @@ use crate::round::RoundError;
 pub(crate) struct Failure {
     /// Reason with all causes, as a sentence for operators.
     pub(crate) reason: String,
-    /// Whether a retry fails in the same way until the order or the snapshotter's configuration changes.
-    pub(crate) is_final: bool,
+    pub(crate) retry: Retry,
+}
+
+/// Condition under which a retry of the same order may succeed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Retry {
+    /// After a pause.
+    Later,
+    /// If the job reserves more memory.
+    WithMoreMemory,
+    /// Only if the configuration of the snapshotter changes.
+    Never,
 }
 
 impl From<OriginError> for Failure {
     fn from(error: OriginError) -> Self {
-        let is_final = match &error {
+        let retry = match &error {
             OriginError::TooEarly { .. }
             | OriginError::TooLate { .. }
             | OriginError::Lost { .. }
@@ -27,8 +37,8 @@ impl From<OriginError> for Failure {
             | OriginError::Rdb { .. }
             | OriginError::ShardFull { .. }
             | OriginError::Larger { .. }
-            | OriginError::SnapshotterFull { .. } => true,
-            OriginError::Source(error) => is_final(error),
+            | OriginError::SnapshotterFull { .. } => Retry::Never,
+            OriginError::Source(error) => retry(error),
             // The file may still be uploaded, and the snapshotter may be upgraded.
             OriginError::Store(_)
             | OriginError::Behind { .. }
@@ -36,18 +46,18 @@ impl From<OriginError> for Failure {
             | OriginError::NotSealed { .. }
             | OriginError::Unknown
             | OriginError::Put(_)
-            | OriginError::Parser(_) => false,
+            | OriginError::Parser(_) => Retry::Later,
         };
         let reason = crate::error_chain(&error);
-        Self { reason, is_final }
+        Self { reason, retry }
     }
 }
 
 impl From<RoundError> for Failure {
     fn from(error: RoundError) -> Self {
-        let is_final = is_final(&error);
+        let retry = retry(&error);
         let reason = crate::error_chain(&error);
-        Self { reason, is_final }
+        Self { reason, retry }
     }
 }
 
@@ -57,9 +67,10 @@ impl From<ObjectError> for Failure {
     }
 }
 
-fn is_final(error: &RoundError) -> bool {
+fn retry(error: &RoundError) -> Retry {
     match error {
-        RoundError::Replay(ReplayError::TooLarge { .. } | ReplayError::Unreadable(_)) => true,
+        RoundError::Replay(ReplayError::TooLarge { .. }) => Retry::WithMoreMemory,
+        RoundError::Replay(ReplayError::Unreadable(_)) => Retry::Never,
         RoundError::Replay(ReplayError::Newer { .. } | ReplayError::Parser(_))
         | RoundError::Log { .. }
         | RoundError::NoStream { .. }
@@ -74,6 +85,6 @@ fn is_final(error: &RoundError) -> bool {
         | RoundError::ReadBackDiffers { .. }
         | RoundError::Trim(_)
         | RoundError::Parser(_)
-        | RoundError::Ended(_) => false,
+        | RoundError::Ended(_) => Retry::Later,
     }
 }

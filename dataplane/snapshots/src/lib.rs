@@ -6,7 +6,7 @@
 //! The object store also holds the `backups` of the control plane, and the orders for an `outage` of it.
 //!
 //! ```text
-//!   control plane ◀── exchange ──▶ snapshotter ─── scheduler: equal time for tenants ───▶ round, origin
+//!   control plane ◀── exchange ──▶ snapshotter ─── scheduler: equal time ───▶ job ──────▶ round, origin
 //!                                                                                              │      │
 //!                     history: log, else archive ──▶ replay ─▶ parser ──▶ RDB file, manifest ◀─┴──────┘
 //!   data node: Store::serve_newest ── socket ──▶ process of the tenant: load_newest
@@ -22,6 +22,7 @@ mod exchange;
 mod failure;
 mod generated;
 mod history;
+mod job;
 mod lost;
 mod manifest;
 mod metrics;

@@ -100,11 +100,7 @@ impl Order {
     /// Returns an upper bound of the memory that the order needs for the data of its shard. The ceiling of a shard is at most twice its
     /// memory limit.
     pub(crate) fn data_bytes_max(&self) -> u64 {
-        match self.memory_bytes_max {
-            _ if self.remove => 0,
-            Some(bytes) => bytes.saturating_mul(2),
-            None => u64::MAX,
-        }
+        self.memory_bytes_max.map_or(u64::MAX, |bytes| bytes.saturating_mul(2))
     }
 }
 

@@ -307,7 +307,7 @@ impl Rounds {
         // All records of a deleted stream are in the archive.
         let trim = trim.or(end.filter(|_| description.is_none()));
         let mut history = History::from(position, stream, &self.store, log, &contents.parts, trim);
-        let mut replaying = Replaying::begin(parser, data, self.memory_bytes_max, can_wait.then_some(deadline));
+        let mut replaying = Replaying::begin(parser, data, can_wait.then_some(deadline));
         let (mut is_past, mut is_cut) = (false, false);
         while !is_past && !is_cut {
             let batch = match history.next(end).await {

@@ -15,12 +15,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 pub use self::inside::{Loaded, load_newest, serve_job};
 pub(crate) use self::messages::{Answer, Import, Reason, Request, Summary, Written};
 pub use self::peer::ParserError;
-pub(crate) use self::peer::{Patience, Peer};
+pub(crate) use self::peer::Peer;
 use crate::objects::PIECE_BYTES;
 use crate::store::Checksum;
 
@@ -33,7 +33,7 @@ const MEMORY_EXTRA_BYTES: u64 = 1 << 30;
 /// Growth of the timeout for each GiB that is reserved. Some steps go through all data without an answer.
 const TIME_PER_GIB: Duration = Duration::from_secs(30);
 
-/// Time for which a job waits for its process in total, as a multiple of the timeout.
+/// Time of a whole job, as a multiple of the timeout.
 const TIMEOUTS_PER_JOB: u32 = 20;
 
 /// Function that starts a process which calls [`serve_job`] with this socket, and may map this many bytes of memory. Dropping the result
@@ -43,27 +43,39 @@ pub type StartParser = Arc<dyn Fn(UnixStream, u64) -> io::Result<Box<dyn Send>> 
 /// Parser of one job. It holds the current data, which is that of one stream, and the joined data of earlier streams.
 pub(crate) struct Parser {
     start: StartParser,
+    /// Memory that the data may take.
+    pub(crate) reserved_bytes: u64,
     memory_bytes_max: u64,
-    patience: Option<Patience>,
+    timeout: Option<Duration>,
     running: Option<(Peer, Box<dyn Send>)>,
+    stop: watch::Sender<bool>,
 }
 
 impl Parser {
     /// Creates the parser of a job that has reserved this much memory. `timeout` is that for a job without data.
     pub(crate) fn new(start: StartParser, reserved_bytes: u64, timeout: Option<Duration>) -> Self {
         let more = TIME_PER_GIB * u32::try_from(reserved_bytes >> 30).unwrap_or(u32::MAX);
-        let patience = timeout.map(|timeout| Patience {
-            timeout: timeout + more,
-            left: (timeout + more) * TIMEOUTS_PER_JOB,
-        });
         Self {
             start,
+            reserved_bytes,
             memory_bytes_max: reserved_bytes
                 .saturating_mul(MEMORY_FACTOR)
                 .saturating_add(MEMORY_EXTRA_BYTES),
-            patience,
+            timeout: timeout.map(|timeout| timeout + more),
             running: None,
+            stop: watch::Sender::default(),
         }
+    }
+
+    /// Returns the time that the whole job may take. `None`: any.
+    pub(crate) fn job_time_max(&self) -> Option<Duration> {
+        self.timeout.map(|timeout| timeout * TIMEOUTS_PER_JOB)
+    }
+
+    /// Returns a function that makes the current request and all later ones fail. The job then cleans up as after any failure.
+    pub(crate) fn stopper(&self) -> impl FnOnce() + use<> {
+        let stop = self.stop.clone();
+        move || _ = stop.send_replace(true)
     }
 
     /// Returns the connection to the process, which the first call starts.
@@ -73,7 +85,7 @@ impl Parser {
             None => {
                 let (ours, theirs) = UnixStream::pair().map_err(ParserError::Start)?;
                 let process = (self.start)(theirs, self.memory_bytes_max).map_err(ParserError::Start)?;
-                (Peer::new(ours, self.patience)?, process)
+                (Peer::new(ours, self.timeout)?.until(self.stop.subscribe()), process)
             }
         };
         Ok(&mut self.running.insert(running).0)

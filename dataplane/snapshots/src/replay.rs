@@ -51,12 +51,12 @@ pub(crate) enum ReplayError {
     /// A record contains invalid effects.
     #[error("a record cannot be replayed")]
     Unreadable(#[from] Reason),
-    /// The shard exceeds the memory limit of the snapshotter.
+    /// The shard needs more memory than its job has reserved. A failure only if that is all the memory of the snapshotter.
     #[error(
         "the shard needs more than the {memory_bytes_max} bytes that the snapshotter may use: raise its memory_bytes"
     )]
     TooLarge {
-        /// Memory limit of the snapshotter.
+        /// Memory that the job has reserved.
         memory_bytes_max: u64,
     },
     /// The parser failed.
@@ -68,7 +68,6 @@ pub(crate) enum ReplayError {
 pub(crate) struct Replaying<'a> {
     parser: &'a mut Parser,
     data: Data,
-    memory_bytes_max: u64,
     deadline: Option<Deadline>,
     /// Records that the parser has not applied yet.
     in_flight: Vec<Record>,
@@ -104,11 +103,10 @@ pub(crate) struct Cut {
 
 impl<'a> Replaying<'a> {
     /// Begins a replay on the current data of the parser.
-    pub(crate) fn begin(parser: &'a mut Parser, data: Data, memory_bytes_max: u64, deadline: Option<Deadline>) -> Self {
+    pub(crate) fn begin(parser: &'a mut Parser, data: Data, deadline: Option<Deadline>) -> Self {
         Self {
             parser,
             data,
-            memory_bytes_max,
             deadline,
             in_flight: Vec::new(),
             records: 0,
@@ -154,7 +152,7 @@ impl<'a> Replaying<'a> {
             }
             put_record(&mut body, record);
         }
-        let memory_bytes_max = self.memory_bytes_max;
+        let memory_bytes_max = self.parser.reserved_bytes;
         let request = Request::Replay { time, memory_bytes_max };
         self.parser.peer()?.send(&request, &body).await?;
         Ok(true)
@@ -163,7 +161,7 @@ impl<'a> Replaying<'a> {
     /// Waits until the records in flight are applied. Returns false if the replay is cut before.
     async fn catch_up(&mut self) -> Result<bool, ReplayError> {
         while !self.in_flight.is_empty() {
-            let memory_bytes_max = self.memory_bytes_max;
+            let memory_bytes_max = self.parser.reserved_bytes;
             let applied = match self.parser.peer()?.receive(self.in_flight.len()).await? {
                 (Answer::Done, applied) if !applied.is_empty() => applied,
                 (Answer::TooLarge, _) => return Err(ReplayError::TooLarge { memory_bytes_max }),

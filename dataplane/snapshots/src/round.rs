@@ -331,7 +331,7 @@ impl Rounds {
     /// Replaces the current data of the parser by that of a snapshot. Returns `None` if it is damaged: then empty data stays empty.
     pub(crate) async fn load(&self, parser: &mut Parser, snapshot: &Snapshot) -> Result<Option<Data>, RoundError> {
         let manifest = &snapshot.manifest;
-        let memory_bytes_max = self.memory_bytes_max;
+        let memory_bytes_max = parser.reserved_bytes;
         let found = manifest.engine_version;
         if found > ENGINE_VERSION {
             return Err(ReplayError::Newer { found }.into());
@@ -376,7 +376,7 @@ impl Rounds {
         let log = self.log.as_ref();
         let mut history = History::from(from, stream, &self.store, log, &contents.parts, description.trim);
         let deadline = self.deadline(base.load_time, 1);
-        let mut replaying = Replaying::begin(base.parser, base.data, self.memory_bytes_max, Some(deadline));
+        let mut replaying = Replaying::begin(base.parser, base.data, Some(deadline));
         let manifest = base.snapshot.as_ref().map(|snapshot| &snapshot.manifest);
         while !is_cut && let Some(mut batch) = history.next(end.tail).await? {
             if let Some(archiving) = archiving {

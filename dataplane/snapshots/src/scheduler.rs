@@ -2,7 +2,7 @@
 //! Guarantees:
 //! - Tenants with work get equal shares of time, however many streams they have and however urgent these are.
 //! - A tenant has one job at a time. So no files of a stream are removed while a restore reads them.
-//! - The shards of all running jobs fit into the memory together.
+//! - The running jobs fit into the memory together, and no job holds all of it: an eighth more is spare, for small jobs.
 //!
 //! The order is that of start-time fair queueing (Goyal, Vin and Cheng, 1996), which needs no estimate of how long a job will take.
 //! Reads no clock.
@@ -14,6 +14,9 @@ use std::time::Duration;
 use tenure_types::{BootTime, StreamId, TenantId};
 
 use crate::due::Urgency;
+
+/// Ratio of the memory for jobs of any size to the spare memory.
+const SPARE_DIVISOR: u64 = 8;
 
 /// Jobs that are running, and the time that tenants have used.
 #[derive(Debug)]
@@ -29,10 +32,19 @@ pub(crate) struct Scheduler {
 struct Share {
     /// Virtual time at which its next job begins, or the running one began.
     starts_at: Duration,
-    /// Memory that is reserved for its running job. `None` if none is running.
-    reserved_bytes: Option<u64>,
+    /// Memory that is reserved for its running job, in bytes. `None` if none is running.
+    reserved: Option<(Pool, u64)>,
     /// Whether its next job is for the stream that has waited longest.
     is_for_oldest: bool,
+}
+
+/// Part of the memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Pool {
+    /// The largest job can take all of it.
+    Main,
+    /// For small jobs that would have to wait for the main pool.
+    Spare,
 }
 
 /// Stream with work that is due.
@@ -41,7 +53,7 @@ pub(crate) struct Due {
     pub(crate) tenant: TenantId,
     pub(crate) stream: StreamId,
     pub(crate) task: Task,
-    /// Upper bound of the memory that the work needs.
+    /// Memory that the work may take.
     pub(crate) memory_bytes: u64,
     /// Time when work on the stream last began.
     pub(crate) worked_at: Option<BootTime>,
@@ -80,33 +92,47 @@ impl Scheduler {
             waiting.entry(due.tenant).or_default().push(due);
         }
         let now = self.now;
-        self.tenants.retain(|tenant, share| {
-            waiting.contains_key(tenant) || share.reserved_bytes.is_some() || share.starts_at > now
-        });
+        self.tenants
+            .retain(|tenant, share| waiting.contains_key(tenant) || share.reserved.is_some() || share.starts_at > now);
 
-        let candidates = waiting.iter().filter_map(|(tenant, due)| {
+        let candidates = Vec::from_iter(waiting.iter().filter_map(|(tenant, due)| {
             let share = self.tenants.entry(*tenant).or_default();
             share.starts_at = share.starts_at.max(now);
             Some((share.starts_at, share.next_of(due)?))
-        });
-        let (starts_at, next) = candidates.min_by_key(|(starts_at, due)| (*starts_at, Reverse(due.task.rank())))?;
-
-        // Smaller shards don't overtake one that waits for memory, or it could wait forever.
-        let bytes = next.memory_bytes.min(self.memory_bytes_max);
-        let reserved_bytes: u64 = self.tenants.values().filter_map(|share| share.reserved_bytes).sum();
-        if bytes > self.memory_bytes_max - reserved_bytes {
-            return None;
+        }));
+        let bytes = |due: &Due| due.memory_bytes.min(self.memory_bytes_max);
+        // Within a pool, smaller jobs don't overtake one that waits for memory, or it could wait forever.
+        let next_in = |(pool, size): (Pool, u64)| {
+            let possible = candidates.iter().filter(|(_, due)| bytes(due) <= size);
+            let (starts_at, next) = possible.min_by_key(|(starts_at, due)| (*starts_at, Reverse(due.task.rank())))?;
+            let reserved = self.tenants.values().filter_map(|share| share.reserved);
+            let reserved_bytes: u64 = reserved.filter(|one| one.0 == pool).map(|one| one.1).sum();
+            (bytes(next) <= size - reserved_bytes).then(|| (pool, bytes(next), *starts_at, *next))
+        };
+        let pools = [(Pool::Main, self.memory_bytes_max), (Pool::Spare, self.spare_bytes())];
+        let (pool, bytes, starts_at, next) = pools.into_iter().find_map(next_in)?;
+        if pool == Pool::Main {
+            self.now = starts_at;
         }
-        self.now = starts_at;
         let share = self.tenants.get_mut(&next.tenant)?;
-        (share.reserved_bytes, share.is_for_oldest) = (Some(bytes), !share.is_for_oldest);
+        (share.reserved, share.is_for_oldest) = (Some((pool, bytes)), !share.is_for_oldest);
         Some(next)
+    }
+
+    /// Returns the size of the spare memory.
+    pub(crate) const fn spare_bytes(&self) -> u64 {
+        self.memory_bytes_max / SPARE_DIVISOR
+    }
+
+    /// Whether a job of this tenant is running.
+    pub(crate) fn is_running(&self, tenant: TenantId) -> bool {
+        self.tenants.get(&tenant).is_some_and(|share| share.reserved.is_some())
     }
 
     /// Ends the job of a tenant.
     pub(crate) fn end(&mut self, tenant: TenantId, took: Duration) {
         if let Some(share) = self.tenants.get_mut(&tenant) {
-            (share.starts_at, share.reserved_bytes) = (share.starts_at.saturating_add(took), None);
+            (share.starts_at, share.reserved) = (share.starts_at.saturating_add(took), None);
         }
     }
 }
@@ -116,7 +142,7 @@ impl Share {
     /// with constant writes could delay all others forever. Returns `None` while a job is running.
     fn next_of(&self, due: &[Due]) -> Option<Due> {
         let due = due.iter().copied();
-        match (self.reserved_bytes, self.is_for_oldest) {
+        match (self.reserved, self.is_for_oldest) {
             (Some(_), _) => None,
             (None, true) => due.min_by_key(|due| due.worked_at),
             (None, false) => due.max_by_key(|due| due.task.rank()),
@@ -234,8 +260,30 @@ mod tests {
     }
 
     #[test]
+    fn small_jobs_run_beside_one_that_holds_all_memory_or_waits_for_it() {
+        let streams = [
+            (1, Task::Begin, u64::MAX),
+            (2, Task::Begin, u64::MAX),
+            (3, Task::CleanUp, 10),
+        ];
+        let (streams, mut scheduler) = ([&streams[..], &[(4, Task::CleanUp, 10)]].concat(), Scheduler::new(100));
+        assert_eq!(
+            [(); 3].map(|()| begin(&mut scheduler, &streams)),
+            [Some(1), Some(3), None]
+        );
+        scheduler.end(TenantId::new(3), SECOND);
+        assert_eq!(begin(&mut scheduler, &streams), Some(4));
+        scheduler.end(TenantId::new(1), SECOND);
+        assert_eq!(
+            begin(&mut scheduler, &streams),
+            Some(2),
+            "a small job delays no large one"
+        );
+    }
+
+    #[test]
     fn a_shard_waits_for_memory_and_is_not_overtaken() {
-        let streams = [(1, CRITICAL, 10), (2, Task::Begin, u64::MAX), (3, Task::CleanUp, 10)];
+        let streams = [(1, CRITICAL, 20), (2, Task::Begin, u64::MAX), (3, Task::CleanUp, 20)];
         let mut scheduler = Scheduler::new(100);
         for tenant in [1, 2, 3] {
             let waiting = &streams[usize::try_from(tenant).unwrap() - 1..];

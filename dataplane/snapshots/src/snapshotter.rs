@@ -19,15 +19,16 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, future, stream};
 use prometheus::Registry;
 use tenure_log::Log;
-use tenure_types::{BootTime, Clock, NodeId, StreamId, TenantId, WallTime};
+use tenure_types::{BootTime, Clock, NodeId, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tracing::{info, warn};
 
 use crate::due::{self, Facts, Urgency};
-use crate::failure::Failure;
+use crate::failure::{Failure, Retry};
+use crate::job::{Ended, Job, expected_bytes, grown_bytes};
 use crate::orders::{Order, Orders, Origin};
 use crate::outage::Outage;
 use crate::parser::{Parser, StartParser};
@@ -62,8 +63,8 @@ pub struct SnapshotterOptions {
     /// Random number, drawn at every start of the process.
     pub process: NonZeroU64,
     /// Maximum memory for the data of shards. Default 4 GiB. A larger shard gets no snapshot, and the failure is reported to the control
-    /// plane. Shards of different tenants are loaded concurrently if twice their memory limits fit. The machine needs this memory, and for
-    /// each of up to four shards about 200 MiB more, and space for its largest transaction and for a copy of the longest value in a hash,
+    /// plane. Shards of different tenants are loaded concurrently if they fit. The machine needs this memory, an eighth more for small shards,
+    /// and for each of up to four shards about 200 MiB more, and space for its largest transaction and for a copy of the longest value in a hash,
     /// sorted set, list or set. Since 0.1.
     pub memory_bytes_max: u64,
     /// Minimum size of the log after the newest snapshot at which the next one is created. Default 64 MiB, which takes only a moment to
@@ -104,6 +105,8 @@ pub struct Snapshotter {
     /// Locked before `streams`.
     focus: Mutex<Focus>,
     scheduler: Mutex<Scheduler>,
+    /// Notified while a tenant that is short of space in the log waits for memory.
+    starving: Notify,
     /// Time of the last request for the state of all streams in the log. Locked while the state of the streams is updated.
     asked_at: tokio::sync::Mutex<BootTime>,
 }
@@ -116,21 +119,6 @@ struct Focus {
     orders: Arc<Orders>,
     /// Time at which all streams were last added.
     all_at: Option<BootTime>,
-}
-
-/// Running job of a tenant. Ends when it is dropped, also if its work was abandoned.
-struct Job<'a> {
-    snapshotter: &'a Snapshotter,
-    tenant: TenantId,
-    began: BootTime,
-    reserved_bytes: u64,
-}
-
-impl Drop for Job<'_> {
-    fn drop(&mut self) {
-        let took = self.snapshotter.rounds.clock.boot().elapsed_since(self.began);
-        self.snapshotter.scheduler().end(self.tenant, took);
-    }
 }
 
 impl Snapshotter {
@@ -156,6 +144,7 @@ impl Snapshotter {
         Self {
             outage: Outage::new(rounds.clock.boot()),
             scheduler: Mutex::new(Scheduler::new(options.memory_bytes_max)),
+            starving: Notify::new(),
             options,
             rounds,
             start_parser,
@@ -288,28 +277,41 @@ impl Snapshotter {
     pub(crate) async fn pass(&self) -> bool {
         let orders = self.take_orders();
         self.refresh(&orders).await;
-        let Some((job, order, task)) = self.begin_job(&orders) else {
+        let Some(job) = self.begin_job(&orders) else {
             return false;
         };
-        let (stream, began) = (order.stream, job.began);
+        let (order, task, began) = (job.order, job.task, job.began);
+        let stream = order.stream;
         self.with(stream, |state| state.worked_at = Some(began));
         let timeout = self.rounds.store.objects.retry_policy.parser;
         let mut parser = Parser::new(Arc::clone(&self.start_parser), job.reserved_bytes, timeout);
-        let done = async {
+        let work = async |parser: &mut Parser| {
             // The store of another platform may have been mounted instead. Nothing must be removed there.
             self.check_store().await?;
-            self.carry_out(&mut parser, order, task).await
+            self.carry_out(parser, order, task).await
         };
-        let done = done.await;
-        self.with(stream, |state| state.has_lost_parser = parser.has_ended());
+        let ended = job
+            .run(&mut parser, self.orders.subscribe(), &self.starving, work)
+            .await;
+        // A parser that has ended may have reached the limit of its memory.
+        let needed_bytes = if parser.has_ended() { u64::MAX } else { 0 };
+        self.with(stream, |state| state.needed_bytes = needed_bytes);
         drop(parser);
-        let now = self.rounds.clock.boot();
-        match done {
-            Ok(()) => {
+        let (now, can_grow) = (
+            self.rounds.clock.boot(),
+            job.reserved_bytes < self.options.memory_bytes_max,
+        );
+        match ended {
+            Ended::Done => {
                 self.with(stream, StreamState::succeeded);
                 self.list(order).await;
             }
-            Err(failure) => {
+            Ended::Withdrawn => {}
+            Ended::Failed(failure) if failure.retry == Retry::WithMoreMemory && can_grow => {
+                self.with(stream, |state| state.needed_bytes = grown_bytes(job.reserved_bytes));
+                self.list(order).await;
+            }
+            Ended::Failed(failure) => {
                 warn!(%stream, ?task, error = failure.reason, "work on a stream failed, it is paused for a while");
                 let counts = self.rounds.store.counts();
                 counts.failures.inc();
@@ -511,39 +513,34 @@ impl Snapshotter {
         });
     }
 
-    /// Begins the next job, and returns it with its stream and the most urgent work for that.
-    fn begin_job<'a>(&'a self, orders: &'a Orders) -> Option<(Job<'a>, &'a Order, Task)> {
+    /// Begins the next job.
+    fn begin_job<'a>(&'a self, orders: &'a Orders) -> Option<Job<'a>> {
         let in_focus = self.in_focus(orders);
         let (mut focus, mut streams) = (self.focus(), self.lock());
         let (boot, now) = (self.rounds.clock.boot(), self.rounds.clock.wall());
         let is_current = std::ptr::eq(orders, &raw const *focus.orders);
-        let mut quiet = Vec::new();
+        let (mut quiet, mut short) = (Vec::new(), Vec::new());
         let due = in_focus.into_iter().filter_map(|order| {
             let state = streams.get(&order.stream).filter(|state| !state.is_paused(boot))?;
             let Some(task) = self.due(order, state, boot, now) else {
                 quiet.extend(is_current.then_some(order));
                 return None;
             };
-            // The work begins with a snapshot, which may be from before the memory limit was lowered.
-            let largest = |stream: StreamId| {
-                let contents = streams.get(&stream)?.contents.as_ref().filter(|_| !order.remove)?;
-                let sizes = contents.snapshots.iter().map(|snapshot| snapshot.manifest.memory_bytes);
-                sizes.max()
-            };
-            let loaded_bytes = order.sources().chain([order.stream]).filter_map(largest).max();
-            // Keys of earlier sources are in memory while the next one is loaded.
-            let joined_bytes = order.sources().nth(1).and(order.memory_bytes_max);
-            let needed_bytes = loaded_bytes.unwrap_or(0).saturating_add(joined_bytes.unwrap_or(0));
-            let needed_bytes = if state.has_lost_parser { u64::MAX } else { needed_bytes };
+            let appended_bytes = state.description.map_or(0, |known| known.appended_bytes);
+            let contents = |stream| streams.get(&stream)?.contents.as_ref();
+            short.extend(state.short_of_room.then_some(order.tenant));
             Some(Due {
                 tenant: order.tenant,
                 stream: order.stream,
                 task,
-                memory_bytes: needed_bytes.max(order.data_bytes_max()),
+                memory_bytes: expected_bytes(order, task, appended_bytes, contents).max(state.needed_bytes),
                 worked_at: state.worked_at,
             })
         });
         let next = self.scheduler().begin(due);
+        if next.is_none() && short.iter().any(|tenant| !self.scheduler().is_running(*tenant)) {
+            self.starving.notify_waiters();
+        }
         for order in quiet {
             let is_quiet = |state: &mut StreamState| state.confirm_asleep(order.asleep_in, now) && state.is_settled();
             if streams.get_mut(&order.stream).is_some_and(is_quiet) {
@@ -559,13 +556,14 @@ impl Snapshotter {
         let stalest = states().filter_map(behind_since).min().unwrap_or(now);
         counts.stalest_at_seconds.set(stalest.as_unix_millis() as f64 / 1000.0);
         let next = next?;
-        let job = Job {
-            snapshotter: self,
-            tenant: next.tenant,
+        Some(Job {
+            order: orders.streams.get(&next.stream)?,
+            task: next.task,
             began: boot,
             reserved_bytes: next.memory_bytes.min(self.options.memory_bytes_max),
-        };
-        Some((job, orders.streams.get(&next.stream)?, next.task))
+            scheduler: &self.scheduler,
+            clock: &*self.rounds.clock,
+        })
     }
 
     fn due(&self, order: &Order, state: &StreamState, boot: BootTime, now: WallTime) -> Option<Task> {
@@ -652,7 +650,7 @@ impl Snapshotter {
         });
     }
 
-    fn with<T>(&self, stream: StreamId, change: impl FnOnce(&mut StreamState) -> T) -> T {
+    pub(crate) fn with<T>(&self, stream: StreamId, change: impl FnOnce(&mut StreamState) -> T) -> T {
         change(self.lock().entry(stream).or_default())
     }
 

@@ -10,7 +10,7 @@ use tenure_types::{BootTime, Epoch, Lsn, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
 
 use crate::archive::covered_from;
-use crate::failure::Failure;
+use crate::failure::{Failure, Retry};
 use crate::round::Progress;
 use crate::store::StreamContents;
 
@@ -58,8 +58,8 @@ pub(crate) struct StreamState {
     /// Time of the last search for snapshots that can be removed.
     pub(crate) cleaned_up_at: Option<BootTime>,
     pub(crate) removed: bool,
-    /// Whether the parser of the last job has ended. The limit of its memory may have been too low, so the next job reserves all.
-    pub(crate) has_lost_parser: bool,
+    /// Memory that the next job reserves at least, because the last one had too little.
+    pub(crate) needed_bytes: u64,
     /// End of the pause while only a part of a write is new.
     incomplete_until: Option<BootTime>,
     failed: Option<Failed>,
@@ -207,7 +207,10 @@ impl StreamState {
                 .collect(),
             restorable_from_millis: summary.restorable.map(|(from, _)| from),
             restorable_to_millis: summary.restorable.map(|(_, to)| to),
-            failure_is_final: summary.failure.as_ref().is_some_and(|failure| failure.is_final),
+            failure_is_final: summary
+                .failure
+                .as_ref()
+                .is_some_and(|failure| failure.retry != Retry::Later),
             failure: summary.failure.map(|failure| failure.reason),
             removed: summary.removed,
             unlisted: summary.unlisted,

@@ -31,7 +31,8 @@ pub struct Pool {
 }
 
 impl Pool {
-    pub(crate) fn new(max: usize, guaranteed: usize) -> Arc<Self> {
+    /// Creates a pool of this size, of which each tenant can always have the guaranteed amount.
+    pub fn new(max: usize, guaranteed: usize) -> Arc<Self> {
         Arc::new(Self {
             max,
             guaranteed,
@@ -56,9 +57,12 @@ impl Account {
     /// Returns the account of a tenant.
     pub fn of(pool: &Arc<Pool>, tenant: TenantId) -> Self {
         let mut tenants = pool.tenants.lock().unwrap_or_else(PoisonError::into_inner);
-        tenants.retain(|_, taken| taken.strong_count() > 0);
-        let taken = tenants.get(&tenant).and_then(Weak::upgrade).unwrap_or_default();
-        tenants.insert(tenant, Arc::downgrade(&taken));
+        let taken = tenants.get(&tenant).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let taken = Arc::default();
+            tenants.retain(|_, taken| taken.strong_count() > 0);
+            tenants.insert(tenant, Arc::downgrade(&taken));
+            taken
+        });
         let pool = Arc::clone(pool);
         Self { pool, taken }
     }

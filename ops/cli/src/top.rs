@@ -36,7 +36,7 @@ pub struct Arguments {
     /// Seconds between two scrapes.
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = value_parser!(u64).range(1..=3600))]
     interval: u64,
-    /// File with the token for the metrics of the processes. Needed if their `[metrics]` section has a `token_file`.
+    /// File with a token for the metrics of the processes. Needed only for one of version 0.1 that has a `token_file`.
     #[arg(long, value_name = "FILE")]
     metrics_token_file: Option<PathBuf>,
     #[command(flatten)]

@@ -146,11 +146,13 @@ def kubernetes_under_load():
     say('"Install", "Create a cluster" and "Connect an application" have worked')
     assert {node["zone"] for node in tenure("node list")["items"]} == {"zone1", "zone2", "zone3"}
     trust = ssl.create_default_context(cadata=get("-n tenure configmap tenure-ca")["data"]["ca.crt"])
+    metrics_token = base64.b64decode(get("-n tenure secret tenure-metrics")["data"]["token"])
     for pod in get("-n tenure pods -l apps.kubernetes.io/pod-index")["items"]:
         address = pod["status"]["podIP"], pod["spec"]["containers"][0]["ports"][0]["containerPort"]
-        with trust.wrap_socket(socket.create_connection(address, 10), server_hostname="metrics.tenure.internal") as port:
-            port.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
-            assert b"tenure_build_info" in port.makefile("rb").read()
+        for token in [metrics_token, b"wrong"]:
+            with trust.wrap_socket(socket.create_connection(address, 10), server_hostname="metrics.tenure.internal") as port:
+                port.sendall(b"GET /metrics HTTP/1.0\r\nAuthorization: Bearer %s\r\n\r\n" % token)
+                assert (b"tenure_build_info" in port.makefile("rb").read()) == (token == metrics_token)
 
     load, planned = Load(secret()["url"], secret()["ca.crt"]), {}
 

@@ -34,7 +34,7 @@ pub(super) fn write(folder: &Folder, saved: &SavedSettings, platform: &Platform)
         ]
         .into_iter()
         .flatten()
-        .map(|address| format!("https://{address}/metrics"))
+        .map(|address| format!("https://{address}/metrics?token={}", platform.metrics_token))
         .collect(),
         processes: processes(platform)?,
         snapshots: SnapshotsJson {

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
+use tenure_admin::{ScrapeTarget, calls};
 use tenure_cli::api_client::ApiClient;
 use tenure_cli::console;
 use tenure_devcluster::{
@@ -48,6 +49,8 @@ pub(super) struct Platform {
     pub(super) url: String,
     /// Link that signs in to the console once.
     pub(super) console: String,
+    /// Token for the ports for metrics.
+    pub(super) metrics_token: String,
     /// Clusters and the nodes of their shards, as last reported by the control plane.
     pub(super) layout: Layout,
     /// Primaries that the log has reported.
@@ -100,9 +103,20 @@ impl Platform {
         let (api, made) = (client(&control)?, saved.clone());
         let demo = move || {
             cluster::create(&api, &made)?;
-            Ok::<_, Failure>((cluster::url(&api)?, cluster::layout(&api, &made)?, console::link(&api)?))
+            let targets = api.send(calls::scrape_targets())?;
+            let token = targets
+                .iter()
+                .find_map(ScrapeTarget::token)
+                .unwrap_or_default()
+                .to_owned();
+            Ok::<_, Failure>((
+                cluster::url(&api)?,
+                cluster::layout(&api, &made)?,
+                console::link(&api)?,
+                token,
+            ))
         };
-        let (url, layout, console) = spawn_blocking(demo).await.or_hint(DEFECT)??;
+        let (url, layout, console, metrics_token) = spawn_blocking(demo).await.or_hint(DEFECT)??;
         let served = tokio::try_join!(data.wait_all_ready(), snapshot.wait_all_ready());
         served.or_hint(&output)?;
         Ok(Self {
@@ -113,6 +127,7 @@ impl Platform {
             snapshots,
             url,
             console,
+            metrics_token,
             layout: Layout::of(vec![layout]),
             primaries: Primaries::default(),
         })

@@ -124,6 +124,8 @@ impl DataNodes {
                 workers: options.workers,
                 profile: options.profile,
                 reply_deadline_millis: options.reply_deadline_millis,
+                // All nodes connect from one address.
+                local_ports: crate::port::ephemeral().len().div_ceil(options.count.into()),
                 log: log_section(&log.addresses()),
                 identity,
                 metrics: nodes.metrics_section(node),
@@ -171,6 +173,7 @@ struct Config<'a> {
     workers: NonZeroUsize,
     profile: Profile,
     reply_deadline_millis: Option<u64>,
+    local_ports: usize,
     log: BTreeMap<String, SocketAddr>,
     identity: IdentitySection,
     metrics: Option<MetricsSection>,

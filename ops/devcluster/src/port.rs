@@ -139,7 +139,7 @@ impl Port {
 
 /// Reads the range of ports for outgoing connections. They must not be claimed: an outgoing connection may take such a
 /// port at any time. A client that dials it while nobody listens may even get the same port and connect to itself.
-fn ephemeral() -> Range<u32> {
+pub(crate) fn ephemeral() -> Range<u32> {
     let text = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
     parse_range(&text).unwrap_or(EPHEMERAL_DEFAULT)
 }

@@ -74,6 +74,9 @@ pub(crate) struct Arguments {
     /// ConfigMap in the namespace of this pod, in which `ca.crt` is kept current: all that users of the API and Prometheus have to trust.
     #[arg(long, value_name = "NAME")]
     ca_config_map: String,
+    /// Secret in the namespace of this pod, in which `token` is kept current: the token with which Prometheus scrapes the processes.
+    #[arg(long, value_name = "NAME")]
+    metrics_secret: String,
 }
 
 struct Context {
@@ -121,12 +124,13 @@ pub(crate) async fn run(client: Client, arguments: Arguments) -> anyhow::Result<
     info!("watching TenureClusters");
     tokio::select! {
         () = Box::pin(checks) => Ok(()),
-        never = Box::pin(follow_ca(&context, &arguments.ca_config_map)) => match never {},
+        never = Box::pin(follow_ca(&context, &arguments.ca_config_map, &arguments.metrics_secret)) => match never {},
     }
 }
 
-/// Keeps the trust of this process and the ConfigMap current.
-async fn follow_ca(context: &Context, name: &str) -> Infallible {
+/// Keeps the trust of this process, the ConfigMap and the token for metrics current.
+async fn follow_ca(context: &Context, name: &str, metrics_secret: &str) -> Infallible {
+    let secrets = Api::<Secret>::default_namespaced(context.client.clone());
     let maps = Api::<ConfigMap>::default_namespaced(context.client.clone());
     loop {
         context.rates.retain_recent();
@@ -134,13 +138,18 @@ async fn follow_ca(context: &Context, name: &str) -> Infallible {
             let data = json!({ "ca.crt": context.platform.refresh().await? });
             let map = Patch::Apply(json!({ "apiVersion": "v1", "kind": "ConfigMap", "data": data }));
             timeout(TIMEOUT, maps.patch(name, &PatchParams::apply(MANAGER).force(), &map)).await??;
+            let targets = context.platform.send(calls::scrape_targets()).await?;
+            let targets = targets.map_err(|problem| anyhow::anyhow!("{}", problem.detail))?;
+            let data = json!({ "token": targets.iter().find_map(|target| target.token()).unwrap_or_default() });
+            let secret = Patch::Merge(json!({ "stringData": data }));
+            timeout(TIMEOUT, secrets.patch(metrics_secret, &PatchParams::default(), &secret)).await??;
             anyhow::Ok(())
         };
         let failed = Box::pin(refreshing).await.err();
         if let Some(error) = &failed {
             warn!(
                 error = format!("{error:#}"),
-                "could not refresh the certificate authority"
+                "could not refresh the certificate authority or the token for metrics"
             );
         }
         sleep(failed.map_or(READY_INTERVAL, |_| PROGRESS_INTERVAL)).await;

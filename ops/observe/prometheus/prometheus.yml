@@ -13,7 +13,6 @@ scrape_configs:
     tls_config:
       ca_file: "ca.pem" # the output of tenure ca show
       server_name: metrics.tenure.internal # in the certificates of all processes
-    # authorization: { type: Bearer, credentials_file: "metrics.token" } # if the processes have a token_file
     sample_limit: 200000 # a shard has 100 to 200 series
     http_sd_configs:
       - url: "https://127.0.0.1:7400/v1/sd/prometheus"

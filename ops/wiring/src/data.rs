@@ -15,6 +15,7 @@ mod surroundings;
 pub(super) mod tenant_process;
 
 use std::future;
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -33,7 +34,7 @@ use tenure_program::machine_clock::MachineClock;
 use tenure_program::parent::DieWithParent;
 use tenure_program::runtime;
 use tenure_program::stop_signals::StopSignals;
-use tenure_server::{Control, DataNode, DataNodeOptions, LogFactory, Memory, ServeSnapshot, StartError};
+use tenure_server::{Control, DataNode, DataNodeOptions, LogFactory, Memory, PortSettings, ServeSnapshot, StartError};
 use tenure_types::{LeaseLength, NodeId};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -186,6 +187,7 @@ fn options(config: &Config, node: NodeId, open_files_max: usize) -> DataNodeOpti
         durable_copies: config.log.len() / 2 + 1,
         connections_max: open_files_max
             - (open_files_max / 8).clamp(RESERVED_FILES_MIN.min(open_files_max), RESERVED_FILES_MAX),
+        local_ports: local_ports(config.local_ports),
         clients_memory_bytes_max: usize::try_from(usable_bytes / 8).unwrap_or(usize::MAX),
         memory_bytes: config.control.memory_bytes,
         memory: Memory {
@@ -200,6 +202,23 @@ fn options(config: &Config, node: NodeId, open_files_max: usize) -> DataNodeOpti
         reply_deadline: Duration::from_millis(config.reply_deadline_millis.get()),
         engine_version: config.pretended_engine().unwrap_or(defaults.engine_version),
         ..defaults
+    }
+}
+
+/// Returns the settings of the kernel for outgoing connections. `count` is the configured number of ports.
+fn local_ports(count: Option<NonZeroU16>) -> PortSettings {
+    let read = |name| {
+        let text = std::fs::read_to_string(format!("/proc/sys/net/ipv4/{name}")).unwrap_or_default();
+        Vec::from_iter(text.split_whitespace().map_while(|number| number.parse::<u16>().ok()))
+    };
+    let defaults = PortSettings::default();
+    let of_kernel = match read("ip_local_port_range")[..] {
+        [first, last] => (first..=last).len(),
+        _ => defaults.count,
+    };
+    PortSettings {
+        count: count.map_or(of_kernel, |count| of_kernel.min(count.get().into())),
+        reuse: read("tcp_tw_reuse").first().copied().unwrap_or(defaults.reuse),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Metrics port of a process: `/metrics` for Prometheus, and `/healthz` and `/readyz` for the system that starts and
 //! stops the process. The comments here are the manual of `[metrics]`.
 //! It uses TLS with the public certificate of the process, and responds already while the process starts. Connections, their
-//! duration, and concurrent scrapes are limited. Requests change nothing, and responses contain no data of tenants.
+//! duration, and concurrent scrapes are limited. Requests change nothing. Metrics name tenants and clusters, so they need a token.
 //! Each component defines its own metrics.
 
 mod threads;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Router, routing};
 use futures::future::BoxFuture;
@@ -54,8 +54,8 @@ const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub(crate) struct MetricsPortText {
     /// Address and port to listen on. No default. Since 0.1.
     pub(crate) listen: SocketAddr,
-    /// File with a token. If it is set, a scrape must send `Authorization: Bearer <token>`; `/healthz` and `/readyz`
-    /// need no token. Default none: everybody who can reach the port can scrape. Since 0.1.
+    /// File with a token of your own, which a scrape can send as `Authorization: Bearer <token>`. The token that the control plane gives to
+    /// Prometheus works, too. Default none. Since 0.1.
     pub(crate) token_file: Option<PathBuf>,
 }
 
@@ -89,6 +89,8 @@ struct HandlerState {
     /// Set once, if there is more to readiness than having started.
     problem: OnceLock<Problem>,
     token_sha256: Option<[u8; 32]>,
+    /// Source of the tokens of the platform.
+    credentials: Credentials,
     is_ready: AtomicBool,
     /// Held during a scrape, so that metrics are updated for one scrape at a time.
     scrape_lock: Mutex<()>,
@@ -112,6 +114,7 @@ impl MetricsPort {
             measure: OnceLock::new(),
             problem: OnceLock::new(),
             token_sha256: token_sha256.transpose()?,
+            credentials: credentials.clone(),
             is_ready: AtomicBool::new(false),
             scrape_lock: Mutex::new(()),
         });
@@ -268,10 +271,12 @@ async fn readyz(State(state): State<Arc<HandlerState>>) -> (StatusCode, String) 
     })
 }
 
-async fn metrics(State(state): State<Arc<HandlerState>>, headers: HeaderMap) -> Response {
-    if !state.may_scrape(&headers) {
+async fn metrics(State(state): State<Arc<HandlerState>>, uri: Uri, headers: HeaderMap) -> Response {
+    if !state.may_scrape(&uri, &headers) {
         let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
-        return (StatusCode::UNAUTHORIZED, challenge, "the token is missing or wrong\n").into_response();
+        let text =
+            "the token is missing or wrong: GET /v1/sd/prometheus of the API has it, as the label __param_token\n";
+        return (StatusCode::UNAUTHORIZED, challenge, text).into_response();
     }
     let _lock = state.scrape_lock.lock().await;
     if let Some(measure) = state.measure.get() {
@@ -293,16 +298,15 @@ async fn metrics(State(state): State<Arc<HandlerState>>, headers: HeaderMap) -> 
 }
 
 impl HandlerState {
-    fn may_scrape(&self, headers: &HeaderMap) -> bool {
-        let Some(expected) = &self.token_sha256 else {
-            return true;
-        };
-        let given = headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
-        let given = given
-            .and_then(|value| value.strip_prefix(b"Bearer "))
-            .unwrap_or_default();
-        // Compares hashes, so that the response time reveals not even the length of the token.
-        Sha256::digest(given).as_slice().ct_eq(expected).into()
+    /// Whether a request has a valid token. A process without any has never met a control plane that issues them, and needs none.
+    fn may_scrape(&self, uri: &Uri, headers: &HeaderMap) -> bool {
+        let grant = self.credentials.grant();
+        let valid = Vec::from_iter(grant.metrics_tokens.iter().map(|hash| hash.0).chain(self.token_sha256));
+        let bearer = (headers.get(header::AUTHORIZATION)).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+        let parameter = (uri.query().unwrap_or_default().split('&')).find_map(|pair| pair.strip_prefix("token="));
+        // Compares hashes, so that the response time reveals not even the length of a token.
+        let is_valid = |token| (valid.iter()).any(|hash| Sha256::digest(token).as_slice().ct_eq(hash).into());
+        valid.is_empty() || bearer.into_iter().chain(parameter.map(str::as_bytes)).any(is_valid)
     }
 }
 

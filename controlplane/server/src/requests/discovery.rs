@@ -7,6 +7,7 @@ use tenure_admin::ScrapeTarget;
 use tenure_control_model::{Admission, Node, Role, Snapshotter, World};
 use tenure_types::{NodeRole, WallTime};
 
+use crate::identity::metrics_tokens;
 use crate::observed::{Observed, is_recent};
 use crate::options::Options;
 use crate::processes::UNLIST_AFTER;
@@ -25,7 +26,12 @@ pub(crate) const DISCOVER: Request = Request {
 
 async fn discover(Call { view, input, .. }: &Call) -> Result<Answer, ApiError> {
     let here = input.host.as_deref().map_or("localhost", host_of);
-    Answer::ok(&targets(view, &view.observed, &view.options, here, view.now))
+    let mut targets = targets(view, &view.observed, &view.options, here, view.now);
+    let token = (metrics_tokens(view).next()).map(|token| (ScrapeTarget::TOKEN_LABEL.to_owned(), token));
+    targets
+        .iter_mut()
+        .for_each(|target| target.labels.extend(token.clone()));
+    Answer::ok(&targets)
 }
 
 /// Returns the scrape targets. `here` is the host of this process, as the caller knows it.

@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
 use tower::Layer;
 
-use crate::service::rate::Caller;
+use crate::service::rate::{Caller, Class};
 
 /// Limits on connections.
 #[derive(Debug, Clone, Copy)]
@@ -103,9 +103,9 @@ pub(super) async fn retire(Extension(connection): Extension<Connection>, mut res
 }
 
 impl Connection {
-    /// Counts the connection for the caller whose key it has shown.
-    pub(super) fn count_for(&self, caller: Caller) {
-        self.callers.reseat(&self.seat, caller, 0);
+    /// Counts the connection for the caller whose key it has shown. A class with many connections loses its own first.
+    pub(super) fn count_for(&self, caller: Caller, class: Class) {
+        self.callers.reseat(&self.seat, caller, class as u64);
     }
 }
 

@@ -16,7 +16,7 @@ use tenure_plugin_abi::MODULE_BYTES_MAX;
 use super::connection::Connection;
 use super::trace::Admitted;
 use super::{Rest, console, location, query};
-use crate::service::rate::Caller;
+use crate::service::rate::{Account, Caller};
 use crate::service::{self, Answer, ApiError, Argument, Code, Form, IdempotencyKey, Input, Origin, Token};
 
 /// Maximum size of a JSON body.
@@ -47,11 +47,11 @@ pub(super) async fn gate(
         Some(session) => rest.service.authenticate_session(session, from).await?,
         None => rest.service.authenticate(token_of(&parts.headers), from).await?,
     };
-    let caller = Caller::of(&key);
+    let account = Account::of(&key, request);
     if let Some(connection) = parts.extensions.get::<Connection>() {
-        connection.count_for(caller);
+        connection.count_for(Caller::of(&key), account.class);
     }
-    rest.unsent.admit(caller)?;
+    rest.unsent.admit(account)?;
     let admitted = rest.service.admit(request, key)?;
     let names = Vec::from_iter(params.iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
     let path = parts.uri.path().to_owned();
@@ -76,7 +76,7 @@ pub(super) async fn gate(
     };
     let answer = admitted.run(origin, input(request, names, parts, body)).await;
     let mut response = answer
-        .map(|answer| response(answer, &path, |body| rest.unsent.count(caller, body)))
+        .map(|answer| response(answer, &path, |body| rest.unsent.count(account, body)))
         .into_response();
     response.extensions_mut().insert(Admitted {
         is_console: session.is_some(),

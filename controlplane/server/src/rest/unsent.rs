@@ -8,18 +8,18 @@ use std::time::Duration;
 use axum::body::Bytes;
 
 use crate::service::ApiError;
-use crate::service::rate::{Caller, too_many};
+use crate::service::rate::{Account, too_many};
 
 /// Size of a caller's unread responses from which it gets no more.
 const BYTES_MAX: usize = 8 << 20;
 
 /// Size of the unread responses of each caller.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Unsent(Arc<Mutex<HashMap<Caller, usize>>>);
+pub(super) struct Unsent(Arc<Mutex<HashMap<Account, usize>>>);
 
 impl Unsent {
     /// Checks that a caller may get another response.
-    pub(super) fn admit(&self, caller: Caller) -> Result<(), ApiError> {
+    pub(super) fn admit(&self, caller: Account) -> Result<(), ApiError> {
         match self.lock().get(&caller) {
             Some(BYTES_MAX..) => Err(too_many(Duration::ZERO, "earlier responses have not been read yet")),
             Some(_) | None => Ok(()),
@@ -27,20 +27,20 @@ impl Unsent {
     }
 
     /// Returns a body that counts for a caller until it is dropped.
-    pub(super) fn count(&self, caller: Caller, body: String) -> Bytes {
+    pub(super) fn count(&self, caller: Account, body: String) -> Bytes {
         *self.lock().entry(caller).or_default() += body.len();
         let unsent = self.clone();
         Bytes::from_owner(Counted { unsent, caller, body })
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Caller, usize>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Account, usize>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 struct Counted {
     unsent: Unsent,
-    caller: Caller,
+    caller: Account,
     body: String,
 }
 

@@ -13,11 +13,12 @@ use governor::clock::Clock as GovernorClock;
 use governor::middleware::NoOpMiddleware;
 use governor::state::keyed::DashMapStateStore;
 use governor::{Quota, RateLimiter};
-use tenure_control_model::{ApiKey, ApiKeyId, TenantKey};
+use tenure_control_model::{ApiKey, ApiKeyId, Role, TenantKey};
 use tenure_lobby::Network;
 use tenure_types::{BootTime, Clock};
 
-use super::{ApiError, Code};
+use super::{ApiError, Code, Request};
+use crate::show::NO_KEY;
 
 /// Burst of failed logins per network. One more is allowed each second.
 const FAILED_LOGINS: NonZeroU32 = NonZeroU32::new(10).unwrap();
@@ -33,9 +34,9 @@ const ENTRIES_MAX: usize = 10_000;
 
 /// Limits on requests and on failed logins.
 pub(crate) struct Limits {
-    callers: KeyedLimiter<Caller>,
-    /// By tenant, and by whether they are commands for a cluster: browsing keys must not keep a tenant from a failover.
-    changes: KeyedLimiter<(TenantKey, bool)>,
+    callers: KeyedLimiter<Account>,
+    /// Also by whether they are commands for a cluster: browsing keys must not keep a tenant from a failover.
+    changes: KeyedLimiter<(Account, bool)>,
     /// `None`: all networks together that have no entry of their own.
     logins: KeyedLimiter<Option<Network>>,
 }
@@ -57,20 +58,19 @@ impl Limits {
         }
     }
 
-    /// Counts a request with this key.
-    pub(crate) fn request(&self, key: &ApiKey) -> Result<(), ApiError> {
-        let caller = Caller::of(key);
-        self.callers
-            .count(&caller)
-            .map_err(|wait| too_many(wait, caller.message()))
+    /// Counts a request.
+    pub(crate) fn request(&self, account: Account) -> Result<(), ApiError> {
+        let counted = self.callers.count(&account);
+        counted.map_err(|wait| too_many(wait, &account.message("requests")))
     }
 
-    /// Counts a request of a tenant's key that gets an audit row, even if it is refused. Keys of the platform have no such limit.
-    pub(crate) fn change(&self, key: &ApiKey, is_for_cluster: bool) -> Result<(), ApiError> {
-        let counted = key
-            .tenant
-            .map_or(Ok(()), |tenant| self.changes.count(&(tenant, is_for_cluster)));
-        counted.map_err(|wait| too_many(wait, "the API keys of this tenant make too many changes together"))
+    /// Counts a request that gets an audit row, even if it is refused. Keys of the platform have no such limit.
+    pub(crate) fn change(&self, account: Account, is_for_cluster: bool) -> Result<(), ApiError> {
+        let counted = match account.caller {
+            Caller::Tenant(_) => self.changes.count(&(account, is_for_cluster)),
+            Caller::Platform(_) => Ok(()),
+        };
+        counted.map_err(|wait| too_many(wait, &account.message("changes")))
     }
 
     /// Counts a failed login from this address. Valid keys are still accepted from there.
@@ -89,7 +89,7 @@ impl fmt::Debug for Limits {
     }
 }
 
-/// Unit that request limits apply to.
+/// Unit that limits on concurrent requests apply to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Caller {
     /// All keys of a tenant together, because a tenant can create any number of keys.
@@ -103,11 +103,47 @@ impl Caller {
     pub(crate) fn of(key: &ApiKey) -> Self {
         key.tenant.map_or(Self::Platform(key.id), Self::Tenant)
     }
+}
 
-    const fn message(self) -> &'static str {
-        match self {
-            Self::Tenant(_) => "the API keys of this tenant make too many requests together",
-            Self::Platform(_) => "this API key makes too many requests",
+/// Unit that rates and unread responses are counted for. No other key of a tenant can use up those of its admins, who can revoke it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Account {
+    caller: Caller,
+    pub(crate) class: Class,
+}
+
+/// Kind of the requests of a caller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Class {
+    /// Requests that the role of their key doesn't allow.
+    Forbidden,
+    /// Requests of keys with a lower role than admin, and changes of users by the clients of a cluster.
+    Member,
+    /// Requests of keys with the role admin or owner.
+    Admin,
+}
+
+impl Account {
+    /// Returns the account for a request of a key.
+    pub(crate) fn of(key: &ApiKey, request: &Request) -> Self {
+        let class = match request.permit(key) {
+            Err(_) => Class::Forbidden,
+            Ok(()) if key.role <= Role::Admin && key.id != NO_KEY => Class::Admin,
+            Ok(()) => Class::Member,
+        };
+        let caller = Caller::of(key);
+        Self { caller, class }
+    }
+
+    fn message(self, what: &str) -> String {
+        let forbidden = if self.class == Class::Forbidden {
+            "forbidden "
+        } else {
+            ""
+        };
+        match self.caller {
+            Caller::Tenant(_) => format!("the API keys of this tenant make too many {forbidden}{what} together"),
+            Caller::Platform(_) => format!("this API key makes too many {forbidden}{what}"),
         }
     }
 }
@@ -170,7 +206,6 @@ pub(crate) fn too_many(wait: Duration, reason: &str) -> ApiError {
 mod tests {
     use std::net::Ipv6Addr;
 
-    use tenure_control_model::Role;
     use tenure_log::ManualClock;
     use tenure_types::WallTime;
 
@@ -184,15 +219,18 @@ mod tests {
 
     #[test]
     fn a_caller_over_its_limit_gets_a_retry_time_and_others_are_not_affected() {
-        let key = |id, tenant: Option<u128>| ApiKey {
-            id: ApiKeyId::new(id),
-            tenant: tenant.map(TenantKey::new),
-            name: "test".to_owned(),
-            role: Role::Viewer,
-            secret_sha256: [0; 32],
-            created_at: WallTime::from_unix_millis(0),
-            expires_at: None,
-            revoked_at: None,
+        let key = |id, tenant: Option<u128>| Account {
+            class: Class::Member,
+            caller: Caller::of(&ApiKey {
+                id: ApiKeyId::new(id),
+                tenant: tenant.map(TenantKey::new),
+                name: "test".to_owned(),
+                role: Role::Viewer,
+                secret_sha256: [0; 32],
+                created_at: WallTime::from_unix_millis(0),
+                expires_at: None,
+                revoked_at: None,
+            }),
         };
         // The keys of a tenant share a limit, and each key of the platform has its own.
         for (busy, same, others) in [
@@ -200,17 +238,17 @@ mod tests {
             (key(1, None), key(1, None), [key(2, None), key(3, Some(1))]),
         ] {
             let (clock, limits) = limits(2);
-            limits.request(&busy).unwrap();
-            limits.request(&same).unwrap();
-            for refused in [&busy, &same] {
+            limits.request(busy).unwrap();
+            limits.request(same).unwrap();
+            for refused in [busy, same] {
                 let refused = limits.request(refused).unwrap_err();
                 assert_eq!((refused.code, refused.retry_after), (Code::TooManyRequests, Some(1)));
             }
-            for other in &others {
+            for other in others {
                 limits.request(other).unwrap();
             }
             clock.advance(Duration::from_secs(1));
-            limits.request(&same).unwrap();
+            limits.request(same).unwrap();
         }
     }
 

@@ -87,25 +87,44 @@ const SETTERS: [(&str, &[Setting]); 8] = [
     ("decode_array_with_array_mt", &[(|all| &mut all.mark_arrays, SWITCH)]),
 ];
 
+/// Current settings of an instance. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Settings(Rc<Cell<Options>>);
+
+impl Settings {
+    /// Restores the defaults.
+    pub(crate) fn reset(&self) {
+        self.0.take();
+    }
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            sparse_convert: OFF,
+            sparse_ratio: 2,
+            sparse_safe: 10,
+            encode_max_depth: 1_000,
+            decode_max_depth: 1_000,
+            number_precision: 14,
+            keep_buffer: ON,
+            write_invalid: OFF,
+            read_invalid: ON,
+            mark_arrays: OFF,
+        }
+    }
+}
+
 /// Creates the table of the library's functions.
-pub(crate) fn table(lua: &Lua) -> Result<Table> {
-    let options = Rc::new(Cell::new(Options {
-        sparse_convert: OFF,
-        sparse_ratio: 2,
-        sparse_safe: 10,
-        encode_max_depth: 1_000,
-        decode_max_depth: 1_000,
-        number_precision: 14,
-        keep_buffer: ON,
-        write_invalid: OFF,
-        read_invalid: ON,
-        mark_arrays: OFF,
-    }));
+pub(crate) fn table(lua: &Lua, Settings(options): Settings) -> Result<Table> {
     let table = lua.create_table()?;
     table.set("_NAME", "cjson")?;
     table.set("_VERSION", "2.1.0")?;
     table.set("null", Value::NULL)?;
-    table.set("new", lua.create_function(|lua, ()| self::table(lua))?)?;
+    table.set(
+        "new",
+        lua.create_function(|lua, ()| self::table(lua, Settings::default()))?,
+    )?;
 
     let shared = options.clone();
     let encode = move |lua: &Lua, values: Variadic<Value>| match values.as_slice() {

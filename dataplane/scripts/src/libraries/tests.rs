@@ -142,7 +142,7 @@ fn lua() -> Lua {
     let lua = Lua::new();
     for (name, table) in [
         ("bit", super::bits::table(&lua)),
-        ("cjson", super::json::table(&lua)),
+        ("cjson", super::json::table(&lua, super::json::Settings::default())),
         ("cmsgpack", super::msgpack::table(&lua)),
         ("struct", super::structs::table(&lua)),
     ] {

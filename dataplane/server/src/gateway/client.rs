@@ -25,6 +25,7 @@ use super::heartbeat::Heartbeat;
 use super::origin::Origin;
 use super::route::{Reached, Route};
 use crate::layout::ReplicaLayout;
+use crate::local_ports::NOBODY;
 
 /// Maximum time that a client waits for the first answer of a primary. A failover takes a few seconds.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,6 +72,17 @@ pub(super) struct Connected {
     _files: Share,
 }
 
+/// Reason why a client has not reached a replica.
+#[derive(Debug, Clone, Copy)]
+enum Unreached {
+    /// None takes it.
+    NoPrimary,
+    /// Its tenant has used its share of files or local ports.
+    OverLimit,
+    /// The client has left, or the stable address was removed.
+    Gone,
+}
+
 impl Arrived {
     /// Connects the client with the primary. Waits while there is none or it can't be reached, unless this node can't learn where it is.
     pub(super) async fn connect(
@@ -79,22 +91,30 @@ impl Arrived {
         all: &Destinations,
         counters: &Counters,
     ) -> Result<Connected, Refusal> {
-        let Some(files) = self.destination.connections.take(FILES) else {
-            Box::pin(self.refuse(Purpose::OverLimit, origin, counters)).await;
-            return Err(Refusal::Limit);
-        };
         let is_reader = self.addresses.purpose == Purpose::Reader;
-        let reached = tokio::select! {
-            reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached.ok(),
-            () = all.outdated(&self.destination), if !is_reader => None,
-            () = all.cut_off(ATTEMPT_TIMEOUT) => None,
-            () = self.left() => Some(None),
+        let files = self.destination.connections.take(FILES);
+        let reached = match files {
+            None => Err(Unreached::OverLimit),
+            Some(files) => tokio::select! {
+                reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached.unwrap_or(Err(Unreached::NoPrimary)),
+                () = all.outdated(&self.destination), if !is_reader => Err(Unreached::NoPrimary),
+                () = all.cut_off(ATTEMPT_TIMEOUT) => Err(Unreached::NoPrimary),
+                () = self.left() => Err(Unreached::Gone),
+            }
+            .map(|reached| (reached, files)),
         };
-        let Some(reached) = reached else {
-            Box::pin(self.refuse(Purpose::Refusal, origin, counters)).await;
-            return Err(Refusal::NoPrimary);
+        let ((known, replica, primary), files) = match reached {
+            Ok(reached) => reached,
+            Err(Unreached::Gone) => return Err(Refusal::NoPrimary),
+            Err(Unreached::NoPrimary) => {
+                Box::pin(self.refuse(Purpose::Refusal, origin, counters)).await;
+                return Err(Refusal::NoPrimary);
+            }
+            Err(Unreached::OverLimit) => {
+                Box::pin(self.refuse(Purpose::OverLimit, origin, counters)).await;
+                return Err(Refusal::Limit);
+            }
         };
-        let (known, replica, primary) = reached.ok_or(Refusal::NoPrimary)?;
         let (heartbeats, stream) = (&self.destination.heartbeats, known.stream);
         Ok(Connected {
             is_reader,
@@ -128,8 +148,8 @@ impl Arrived {
         }
     }
 
-    /// Returns the connection to the primary. `None`: the stable address was removed.
-    async fn reach(&self, origin: &Origin) -> Option<(Location, ReplicaLayout, Reached)> {
+    /// Returns the connection to the primary.
+    async fn reach(&self, origin: &Origin) -> Result<(Location, ReplicaLayout, Reached), Unreached> {
         let mut location = self.destination.location();
         let (began, mut may_guess, mut turn) = (Instant::now(), false, None);
         let Destination {
@@ -143,7 +163,7 @@ impl Arrived {
         loop {
             let known = location.borrow_and_update().clone();
             if !known.exists_for(is_reader) {
-                return None;
+                return Err(Unreached::Gone);
             }
             let attempt = async {
                 let candidates = match is_reader {
@@ -155,15 +175,23 @@ impl Arrived {
                     true => ATTEMPT_TIMEOUT + began.elapsed() / 2,
                     false => PRIMARY_TIMEOUT,
                 };
+                let mut is_over_limit = false;
                 for replica in candidates {
                     let attempt = rotation.attempt(replica.node);
-                    if let Ok(Ok(primary)) = timeout(within, self.open(&replica, known.stream, origin)).await {
-                        attempt.succeed();
-                        if turn.is_some() {
-                            waiting.reached.notify_waiters();
+                    match timeout(within, self.open(&replica, known.stream, origin)).await {
+                        Ok(Ok(primary)) => {
+                            attempt.succeed();
+                            if turn.is_some() {
+                                waiting.reached.notify_waiters();
+                            }
+                            return Some(Ok((known.clone(), replica, primary)));
                         }
-                        return Some((known.clone(), replica, primary));
+                        Ok(Err(error)) => is_over_limit |= error.kind() == io::ErrorKind::QuotaExceeded,
+                        Err(_) => {}
                     }
+                }
+                if is_over_limit {
+                    return Some(Err(Unreached::OverLimit));
                 }
                 // Another client has its turn, unless this is the only one.
                 turn = None;
@@ -181,7 +209,7 @@ impl Arrived {
             };
             tokio::select! {
                 reached = attempt => match reached {
-                    Some(reached) => return Some(reached),
+                    Some(reached) => return reached,
                     None => may_guess = true,
                 },
                 // The destination is in use, so its sender exists.
@@ -201,17 +229,19 @@ impl Arrived {
         // A ClientHello has no effect, so it can be repeated elsewhere. Other first bytes may be a write.
         let Hello { bytes, is_tls, .. } = &self.hello;
         let (early, late) = bytes.split_at(if *is_tls { bytes.len() } else { 0 });
-        let connecting = origin.connect(replica, stream, Some(self.addresses), early);
-        let mut replica = connecting.await?;
-        // If the client ends meanwhile, the replica gets a reset, and saves the work of a handshake.
-        SockRef::from(&replica).set_linger(Some(Duration::ZERO))?;
+        let tenant = match self.addresses.purpose {
+            Purpose::Primary | Purpose::Reader => self.destination.tenant,
+            Purpose::Refusal | Purpose::OverLimit => NOBODY,
+        };
+        let port = (origin.local_ports).take(&replica.address, tenant, Some(self.addresses.client.ip()))?;
+        let mut replica = origin.connect(replica, stream, Some(self.addresses), early).await?;
         if replica.read_u8().await? != ACCEPTED {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         SockRef::from(&replica).set_linger(None)?;
         // After a failure a part may have arrived, so nothing is repeated. The pipes find the error.
         let _ = replica.write_all(late).await;
-        Ok(Reached::Remote(replica))
+        Ok(Reached::Remote(replica, port))
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tenure_tenant::messages::Observed;
 use tenure_tenant::observe::{Watcher, Watchers};
 use tenure_tenant::process::{Account, Pool, Pools};
-use tenure_types::{NodeId, StreamId};
+use tenure_types::{NodeId, StreamId, TenantId};
 use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
@@ -75,6 +75,7 @@ struct Used {
 pub(super) struct Destination {
     watcher: Arc<Watcher>,
     location: watch::Sender<Location>,
+    pub(super) tenant: TenantId,
     /// Connections of its tenant.
     pub(super) connections: Account,
     pub(super) writers: Waiting,
@@ -287,6 +288,7 @@ impl Destinations {
             let destination = Destination {
                 watcher: Arc::clone(&self.watcher),
                 location: watch::Sender::new(location),
+                tenant,
                 connections: Account::of(&self.connections, tenant),
                 writers: Waiting::default(),
                 readers: Waiting::default(),
@@ -504,7 +506,6 @@ impl Location {
 #[cfg(test)]
 mod tests {
     use tenure_types::GroupId;
-    use tenure_types::TenantId;
 
     use super::*;
 

@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use socket2::SockRef;
 use tenure_tenant::forwarded::{Forwarded, ForwarderId, Header};
 use tenure_tenant::messages::{Offer, Platform};
 use tenure_tenant::sockets::set_options;
@@ -17,6 +18,7 @@ use tokio::time::timeout;
 
 use crate::entrances::{Accepted, Entrances};
 use crate::layout::ReplicaLayout;
+use crate::local_ports::LocalPorts;
 use crate::resolver::Resolver;
 
 /// Timeout of a connection to a replica. After a power loss nobody answers, but a lost packet is repeated after a second. News of another
@@ -33,6 +35,7 @@ pub(crate) struct Origin {
     platform: watch::Receiver<Arc<Platform>>,
     entrances: Entrances,
     resolver: Resolver,
+    pub(super) local_ports: Arc<LocalPorts>,
     suspects: Mutex<BTreeMap<NodeId, ReplicaLayout>>,
     is_stopping: watch::Sender<bool>,
 }
@@ -44,6 +47,7 @@ impl Origin {
         id: ForwarderId,
         platform: watch::Receiver<Arc<Platform>>,
         entrances: Entrances,
+        local_ports: Arc<LocalPorts>,
     ) -> Self {
         Self {
             node,
@@ -52,12 +56,14 @@ impl Origin {
             platform,
             entrances,
             resolver: Resolver::default(),
+            local_ports,
             suspects: Mutex::default(),
             is_stopping: watch::Sender::new(false),
         }
     }
 
-    /// Connects with the replica of a stream, and sends it a header and these bytes.
+    /// Connects with the replica of a stream, and sends it a header and these bytes. The socket ends with a reset, which frees its port at once,
+    /// and saves the replica the handshake of a client that has left.
     pub(super) async fn connect(
         &self,
         replica: &ReplicaLayout,
@@ -78,6 +84,7 @@ impl Origin {
         }
         let mut socket = connected?;
         set_options(&socket)?;
+        SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
         let header = self.header(replica, stream, forwarded);
         // In one piece, see `read_header`.
         socket.write_all(&[&header.encode(), first].concat()).await?;

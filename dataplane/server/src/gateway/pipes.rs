@@ -4,6 +4,7 @@
 
 use std::future::poll_fn;
 use std::mem::MaybeUninit;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -34,6 +35,8 @@ pub(super) struct Pipes<S> {
     replies: Pipe,
     /// Whether the last bytes came from the primary.
     is_answered: bool,
+    /// Whether the primary has ended the connection while the client had not.
+    is_ended_by_primary: bool,
 }
 
 /// One direction.
@@ -57,6 +60,12 @@ enum Phase {
 }
 
 impl Pipes<TcpStream> {
+    /// Returns the local address of the connection to the primary, if this side is the first to close it.
+    pub(super) fn closes_first_from(&self) -> Option<IpAddr> {
+        let local = (!self.is_ended_by_primary).then(|| self.primary.local_addr());
+        Some(local?.ok()?.ip())
+    }
+
     /// Like [`Pipes::forward`], but doesn't wait for ever for a client that takes no replies. The end of the primary comes after them, and
     /// would not be read.
     pub(super) async fn forward_taken(&mut self, counters: &Counters) {
@@ -82,6 +91,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipes<S> {
             requests: Pipe::default(),
             replies: Pipe::default(),
             is_answered: false,
+            is_ended_by_primary: false,
         }
     }
 
@@ -117,6 +127,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipes<S> {
         let _ = self.requests.poll(cx, &mut self.client, &mut self.primary);
         let replies = self.replies.passed;
         let polled = self.replies.poll(cx, &mut self.primary, &mut self.client);
+        self.is_ended_by_primary |= self.requests.phase == Phase::Open && self.replies.phase != Phase::Open;
         if self.replies.passed > replies {
             self.is_answered = true;
         } else if self.requests.passed > requests {

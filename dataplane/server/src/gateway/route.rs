@@ -15,12 +15,13 @@ use tokio::time::timeout;
 use super::counters::Counters;
 use super::pipes::Pipes;
 use crate::entrances::Accepted;
+use crate::local_ports::LocalPort;
 
 /// Replica that has accepted a client.
 #[derive(Debug)]
 pub(super) enum Reached {
     /// Connection to a replica that has the client's first bytes.
-    Remote(TcpStream),
+    Remote(TcpStream, LocalPort),
     /// Replica that gets the client's socket.
     Local(Accepted),
 }
@@ -28,7 +29,7 @@ pub(super) enum Reached {
 /// Route of a connection, which ends when this is dropped.
 #[derive(Debug)]
 pub(super) enum Route {
-    Copied(Pipes<TcpStream>, Closer),
+    Copied(Pipes<TcpStream>, Closer, LocalPort),
     Direct {
         /// Second handle of the client's socket.
         socket: net::TcpStream,
@@ -40,7 +41,12 @@ pub(super) enum Route {
 impl Drop for Route {
     fn drop(&mut self) {
         match self {
-            Self::Copied(pipes, closer) => closer.close(&pipes.client),
+            Self::Copied(pipes, closer, port) => {
+                closer.close(&pipes.client);
+                if let Some(local) = pipes.closes_first_from() {
+                    port.wait(local);
+                }
+            }
             // A replica that has ended the connection lets the socket linger.
             Self::Direct { socket, is_open } => {
                 if !is_open.is_terminated() && is_open.now_or_never().is_none() {
@@ -56,7 +62,7 @@ impl Route {
     /// Connects a client, from which these bytes were read.
     pub(super) fn new(client: TcpStream, received: Vec<u8>, reached: Reached, closer: Closer) -> io::Result<Self> {
         let replica = match reached {
-            Reached::Remote(primary) => return Ok(Self::Copied(Pipes::new(client, primary), closer)),
+            Reached::Remote(primary, port) => return Ok(Self::Copied(Pipes::new(client, primary), closer, port)),
             Reached::Local(replica) => replica,
         };
         let (stream, (sender, is_open)) = (client.into_std()?, reply());
@@ -70,7 +76,7 @@ impl Route {
     /// Returns when the connection has ended. Can be cancelled and continued.
     pub(super) async fn forward(&mut self, counters: &Counters) {
         match self {
-            Self::Copied(pipes, _) => pipes.forward_taken(counters).await,
+            Self::Copied(pipes, ..) => pipes.forward_taken(counters).await,
             Self::Direct { is_open, .. } if is_open.is_terminated() => {}
             Self::Direct { is_open, .. } => drop(is_open.await),
         }
@@ -79,7 +85,7 @@ impl Route {
     /// Gives outstanding replies this time at most.
     pub(super) async fn finish(&mut self, counters: &Counters, within: Duration) {
         match self {
-            Self::Copied(pipes, _) => pipes.finish(counters, within).await,
+            Self::Copied(pipes, ..) => pipes.finish(counters, within).await,
             Self::Direct { .. } => drop(timeout(within, self.forward(counters)).await),
         }
     }

@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::pipes::STALLED_MAX;
 use super::*;
 use crate::layout::{ReplicaLayout, RouteLayout};
+use crate::local_ports::{LocalPorts, PortSettings};
 
 const STREAM: StreamId = StreamId::new(GroupId::new(1), 1);
 
@@ -32,6 +33,10 @@ impl World {
     }
 
     async fn with_url(is_reader: bool) -> Self {
+        Self::with(is_reader, PortSettings::default()).await
+    }
+
+    async fn with(is_reader: bool, ports: PortSettings) -> Self {
         let log = MemoryLog::new(Arc::new(ManualClock::new()), MemoryOptions::default());
         log.create(Create::new(STREAM, TenantId::new(1))).await.unwrap();
         let watchers = Arc::<Watchers>::default();
@@ -45,6 +50,7 @@ impl World {
                 ForwarderId(1),
                 watch::channel(Arc::default()).1,
                 crate::entrances::Entrances::default(),
+                LocalPorts::new(ports),
             ),
             &watchers,
             (&Pools::for_tests(), &Lobby::new(Pools::TEST_SEATS)),
@@ -238,6 +244,68 @@ async fn a_flood_that_waits_for_a_slow_primary_displaces_only_itself() {
     primary.send([ACCEPTED]).await;
     primary.send("ServerHello").await;
     client.expect("ServerHello").await;
+}
+
+#[tokio::test]
+async fn a_tenant_leaves_local_ports_for_others_also_by_the_connections_that_it_has_closed() {
+    let mut world = World::with(false, PortSettings { count: 32, reuse: 0 }).await;
+    world.fence_for(1, 0).await;
+    let connect = async |world: &World| {
+        let mut client = world.connect().await;
+        client.send("PING").await;
+        let (socket, purpose) = loop {
+            let mut socket = world.replicas[0].accept().await.unwrap().0;
+            if let Some(client) = read_header(&mut socket).await.unwrap().unwrap().forwarded {
+                break (socket, client.purpose);
+            }
+        };
+        let mut primary = Peer(socket);
+        primary.send([ACCEPTED]).await;
+        primary.expect("PING").await;
+        (client, primary, purpose)
+    };
+    let closed = async |world: &World, open| until(|| world.gateway.counters().connections() == open).await;
+    for _ in 0..40 {
+        let (mut client, primary, purpose) = connect(&world).await;
+        assert_eq!(
+            purpose,
+            Purpose::Primary,
+            "a port is free at once if the primary closes first"
+        );
+        drop(primary);
+        client.expect_end().await;
+        closed(&world, 0).await;
+    }
+    let mut open = Vec::new();
+    for _ in 0..9 {
+        let (client, mut primary, _) = connect(&world).await;
+        drop(client);
+        primary.expect_end().await;
+    }
+    closed(&world, 0).await;
+    // The tenant has 24 ports, and the last one is for other sources.
+    for _ in 9..23 {
+        open.push(connect(&world).await);
+    }
+    assert!(open.iter().all(|(.., purpose)| *purpose == Purpose::Primary));
+    assert_eq!(connect(&world).await.2, Purpose::OverLimit);
+
+    world.address = std::net::TcpListener::bind((world.address.ip(), 0))
+        .unwrap()
+        .local_addr()
+        .unwrap();
+    let other = RouteLayout {
+        tenant: TenantId::new(2),
+        stream: StreamId::new(GroupId::new(1), 2),
+        port: Some(world.address.port()),
+        ..world.route.clone()
+    };
+    let layout = GatewayLayout {
+        routes: vec![world.route.clone(), other],
+        ..GatewayLayout::default()
+    };
+    world.gateway.apply(layout, None).await.unwrap();
+    assert_eq!(connect(&world).await.2, Purpose::Primary);
 }
 
 #[tokio::test(start_paused = true)]

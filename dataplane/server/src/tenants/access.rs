@@ -89,9 +89,12 @@ impl Inbox {
     ) {
         let connecting = async {
             let file = Account::of(&self.process.pools.connections, self.tenant).take(1);
-            let counted = file.zip(self.permits.links.try_acquire().ok());
-            let counted = counted
-                .ok_or_else(|| io::Error::other("the tenant has used up its share of this node's connections"))?;
+            let file =
+                file.ok_or_else(|| io::Error::other("the tenant has used up its share of this node's connections"))?;
+            let counted = (
+                file,
+                self.process.local_ports.take(&replica.address, self.tenant, None)?,
+            );
             let mut socket = timeout(CONNECT_TIMEOUT, self.services.resolver.connect(&replica.address)).await??;
             socket.set_nodelay(true)?;
             SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;

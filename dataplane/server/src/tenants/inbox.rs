@@ -47,9 +47,6 @@ const FREEING_PER_GIB: Duration = Duration::from_secs(4);
 /// Maximum number of readers of the log that a tenant has. A replica has one, and up to seven while log nodes are slow.
 const TAILS_MAX: usize = 1024;
 
-/// Maximum number of connections of a tenant to other replicas: a quarter of the local ports.
-const LINKS_MAX: usize = 7000;
-
 /// Maximum number of snapshots that are sent to a tenant. They take up to five eighths of the node's transfers.
 const SNAPSHOTS_MAX: usize = 8;
 
@@ -106,7 +103,6 @@ pub(super) struct Permits {
     pub(super) compilers: Semaphore,
     pub(super) queries: Semaphore,
     pub(super) signatures: Semaphore,
-    pub(super) links: Semaphore,
     tails: Arc<Semaphore>,
     snapshots: Arc<Semaphore>,
     user_changes: Arc<Semaphore>,
@@ -182,7 +178,6 @@ impl Inbox {
                 compilers: Semaphore::new(workers + 1),
                 queries: Semaphore::new(TENANT_QUERIES_MAX),
                 signatures: Semaphore::new(1),
-                links: Semaphore::new(LINKS_MAX),
                 tails: Arc::new(Semaphore::new(TAILS_MAX)),
                 snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
                 user_changes: Arc::new(Semaphore::new(USER_CHANGES_MAX * workers)),

@@ -5,10 +5,11 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryFutureExt;
+use futures::{FutureExt, TryFutureExt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
-use tokio::time::{Instant, timeout};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::messages::{ANSWER_BYTES_MAX, Answer, LENGTHS_BYTES, Request, head, lengths};
 
@@ -18,18 +19,10 @@ const WRITE_BYTES: usize = 256 << 10;
 /// Connection to a parser. It cannot be used after an error, or after a call was cancelled.
 pub(crate) struct Peer {
     socket: UnixStream,
-    /// `None` waits forever.
-    patience: Option<Patience>,
+    /// Timeout of one read or write. `None` waits forever.
+    timeout: Option<Duration>,
+    is_stopped: watch::Receiver<bool>,
     pub(super) has_ended: bool,
-}
-
-/// Limits of the time that is spent waiting for a parser.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Patience {
-    /// Timeout of one read or write.
-    pub(crate) timeout: Duration,
-    /// Time that is left for all of them.
-    pub(crate) left: Duration,
 }
 
 /// Failure of the process that parses the data of a tenant, or of the connection to it.
@@ -47,23 +40,29 @@ pub enum ParserError {
         /// Timeout.
         after: Duration,
     },
-    /// The process answers, but takes too long in total.
-    #[error("the process that parses the data has used up the time of its job")]
-    Overdue,
+    /// The job has to end.
+    #[error("the process that parses the data was stopped")]
+    Stopped,
     /// The process does not follow the protocol.
     #[error("the process that parses the data has sent an invalid answer")]
     Invalid,
 }
 
 impl Peer {
-    pub(crate) fn new(socket: std::os::unix::net::UnixStream, patience: Option<Patience>) -> Result<Self, ParserError> {
+    pub(crate) fn new(socket: std::os::unix::net::UnixStream, timeout: Option<Duration>) -> Result<Self, ParserError> {
         let socket = socket.set_nonblocking(true).and_then(|()| UnixStream::from_std(socket));
         let socket = socket.map_err(ParserError::Start)?;
         Ok(Self {
             socket,
-            patience,
+            timeout,
+            is_stopped: watch::channel(false).1,
             has_ended: false,
         })
+    }
+
+    /// Returns a connection whose calls fail once the value is true.
+    pub(super) fn until(self, is_stopped: watch::Receiver<bool>) -> Self {
+        Self { is_stopped, ..self }
     }
 
     /// Sends a request, and returns its answer, which must have no body.
@@ -100,13 +99,17 @@ impl Peer {
         transfer: impl AsyncFnOnce(&mut UnixStream) -> io::Result<T>,
     ) -> Result<T, ParserError> {
         let transfer = transfer(&mut self.socket).inspect_err(|_| self.has_ended = true);
-        let Some(Patience { timeout: after, left }) = &mut self.patience else {
-            return Ok(transfer.await?);
+        let timed = async {
+            let Some(after) = self.timeout else {
+                return Ok(transfer.await?);
+            };
+            let done = timeout(after, transfer).await;
+            Ok(done.map_err(|_| ParserError::TimedOut { after })??)
         };
-        let began = Instant::now();
-        let done = timeout(*after, transfer).await;
-        let done = done.map_err(|_| ParserError::TimedOut { after: *after })?;
-        *left = left.checked_sub(began.elapsed()).ok_or(ParserError::Overdue)?;
-        Ok(done?)
+        tokio::select! {
+            biased;
+            true = self.is_stopped.wait_for(|is_so| *is_so).map(|seen| seen.is_ok()) => Err(ParserError::Stopped),
+            done = timed => done,
+        }
     }
 }

@@ -20,7 +20,7 @@ use super::Store;
 use crate::manifest::{Manifest, ManifestError};
 use crate::names::SnapshotName;
 use crate::objects::{ObjectError, PIECE_BYTES};
-use crate::parser::{Answer, Loaded, ParserError, Patience, Peer, Request, load_newest};
+use crate::parser::{Answer, Loaded, ParserError, Peer, Request, load_newest};
 
 /// Maximum number of pieces of one file in memory: those in flight, one that is queued, and the one that is being read.
 const PIECES_OF_ONE_MAX: u32 = 5;
@@ -120,8 +120,7 @@ impl Store {
     pub fn serve_newest(&self, stream: StreamId, socket: UnixStream) -> BoxFuture<'static, ()> {
         let store = self.clone();
         let serving = async move {
-            let (timeout, left) = (store.objects.retry_policy.parser, Duration::MAX);
-            let mut peer = Peer::new(socket, timeout.map(|timeout| Patience { timeout, left }))?;
+            let mut peer = Peer::new(socket, store.objects.retry_policy.parser)?;
             let last = match store.give_first_intact(&mut peer, stream).await {
                 Err(LoadError::AllDamaged { snapshots, .. }) => Request::NoSnapshot {
                     stream: stream.to_bits(),

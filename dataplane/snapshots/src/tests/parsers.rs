@@ -5,19 +5,25 @@ use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tenure_types::{GroupId, StreamId};
+use tenure_types::{Clock, GroupId, StreamId};
 use tenure_wire::control_v1 as wire;
 
 use super::STREAM;
+use super::origins::beginning;
 use super::world::{World, Writer, on_thread, order_of};
 use crate::StartParser;
+use crate::job::{Ended, Job};
 use crate::objects::PIECE_BYTES;
-use crate::parser::{Answer, Parser, ParserError, Patience, Peer};
+use crate::parser::{Answer, Parser, ParserError};
+use crate::scheduler::{Scheduler, Task};
 
 const OTHER: StreamId = StreamId::new(GroupId::new(0), 2);
 
 /// Limit of a parser for a shard of 1 MiB.
 const SMALL_BYTES: u64 = (1 << 30) + (6 << 20);
+
+/// Timeout of a parser that no test reaches.
+const FOREVER: Duration = Duration::from_secs(3600);
 
 /// Memory limits of the parsers that were started, and a value that each of them holds until it is killed.
 type Started = Arc<Mutex<Vec<(u64, Arc<()>)>>>;
@@ -157,22 +163,119 @@ async fn a_parser_cannot_write_a_file_without_end() {
     assert!(matches!(written, Err(ParserError::Invalid)));
 }
 
-#[tokio::test]
-async fn a_parser_that_keeps_answering_slowly_uses_up_the_time_of_its_job() {
-    let (ours, mut theirs) = UnixStream::pair().unwrap();
-    let (timeout, left) = (Duration::from_secs(60), Duration::from_millis(50));
-    let mut peer = Peer::new(ours, Some(Patience { timeout, left })).unwrap();
-    std::thread::spawn(move || {
-        while theirs.write_all(&frame("\"More\"", &[])).is_ok() {
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    });
-    for _ in 0..1000 {
-        if let Err(error) = peer.receive(0).await {
-            return assert!(matches!(error, ParserError::Overdue), "{error}");
-        }
+/// Returns a world with the order to import a file into a shard as large as the snapshotter, and a parser that hangs.
+async fn importing() -> (World, wire::StreamOrder, Started) {
+    let (start, started) = parsers(saying(Vec::new()));
+    let world = World::new(1).with_parsers(start, Some(FOREVER));
+    world.put("imports/f", "REDIS").await;
+    let (_, order) = beginning(STREAM.number(), wire::origin::Origin::RdbFile("imports/f".to_owned()));
+    world.order(std::slice::from_ref(&order));
+    world.accept_store().await;
+    (world, order, started)
+}
+
+/// Waits until the first parser runs, or until it is killed.
+async fn until_first_is_alive(started: &Started, is_alive: bool) {
+    while started
+        .lock()
+        .unwrap()
+        .first()
+        .is_none_or(|(_, alive)| (Arc::strong_count(alive) > 1) != is_alive)
+    {
+        tokio::task::yield_now().await;
     }
-    panic!("the job has no deadline");
+}
+
+#[tokio::test]
+async fn a_job_that_holds_all_memory_delays_no_small_shard_and_ends_with_its_order() {
+    let (world, import, started) = importing().await;
+    Writer::of(&world, OTHER, false).await.write_some(3).await;
+    // Its limit is as high, but it has few keys.
+    let other = wire::StreamOrder {
+        tenant: 2,
+        ..order_of(OTHER)
+    };
+    let meanwhile = async {
+        until_first_is_alive(&started, true).await;
+        world.carry_out(&[import.clone(), other.clone()]).await;
+        assert!(!world.reported(OTHER).snapshots.is_empty());
+        let remove = true;
+        world.order(&[wire::StreamOrder { remove, ..import }, other]);
+    };
+    tokio::join!(world.snapshotter.pass(), meanwhile);
+    until_first_is_alive(&started, false).await;
+    world.settle().await;
+    assert!(world.reported(STREAM).removed, "a failure would have paused it");
+}
+
+#[tokio::test]
+async fn a_large_import_gives_way_to_a_shard_that_fills_the_log() {
+    let (world, import, started) = importing().await;
+    let meanwhile = async {
+        until_first_is_alive(&started, true).await;
+        Writer::of(&world, OTHER, false).await.write_some(3).await;
+        let other = wire::StreamOrder {
+            tenant: 2,
+            ..order_of(OTHER)
+        };
+        world.snapshotter.with(OTHER, |state| state.needed_bytes = u64::MAX);
+        world.carry_out(&[import, other]).await;
+        assert!(world.reported(OTHER).snapshots.is_empty());
+        until_first_is_alive(&started, true).await;
+        world.snapshotter.with(OTHER, |state| state.short_of_room = true);
+        assert!(!world.snapshotter.pass().await);
+    };
+    tokio::join!(world.snapshotter.pass(), meanwhile);
+    let failure = world.reported(STREAM).failure.unwrap();
+    assert!(failure.contains("a running cluster needed the memory"), "{failure}");
+    assert!(world.snapshotter.pass().await);
+    assert!(!world.reported(OTHER).snapshots.is_empty());
+}
+
+#[tokio::test]
+async fn a_job_ends_at_its_deadline_also_while_it_waits_for_the_store() {
+    let world = World::new(1).with_parsers(Arc::new(on_thread), Some(FOREVER));
+    let (mut parser, scheduler) = (
+        Parser::new(Arc::new(on_thread), 0, Some(FOREVER)),
+        Mutex::new(Scheduler::new(1)),
+    );
+    world.order(&[order_of(STREAM)]);
+    let orders = world.snapshotter.orders.borrow().clone();
+    let job = Job {
+        order: &orders.streams[&STREAM],
+        task: Task::CleanUp,
+        began: world.clock.boot(),
+        reserved_bytes: 0,
+        scheduler: &scheduler,
+        clock: &*world.clock,
+    };
+    tokio::time::pause();
+    let (began, starving) = (tokio::time::Instant::now(), tokio::sync::Notify::new());
+    let ended = job.run(
+        &mut parser,
+        world.snapshotter.orders.subscribe(),
+        &starving,
+        async |_| std::future::pending().await,
+    );
+    assert!(matches!(ended.await, Ended::Failed(failure) if failure.reason.contains("was stopped after")));
+    assert_eq!(began.elapsed().as_secs() / FOREVER.as_secs(), 20);
+}
+
+#[tokio::test]
+async fn a_job_that_outgrows_its_reservation_begins_again_with_more_and_is_no_failure() {
+    let (start, started) = parsers(|socket| drop(crate::serve_job(socket, 1)));
+    let world = World::new(1).with_parsers(start, Some(FOREVER));
+    let mut writer = Writer::of(&world, STREAM, false).await;
+    writer.write_some(3).await;
+    let order = wire::StreamOrder {
+        memory_bytes: 1,
+        ..order_of(STREAM)
+    };
+    world.carry_out(&[order]).await;
+    let reported = world.reported(STREAM);
+    assert_eq!((reported.snapshots.is_empty(), reported.failure), (false, None));
+    let limits = Vec::from_iter(started.lock().unwrap().iter().map(|one| one.0 - (1 << 30)));
+    assert_eq!(limits[..2], [3 * 2, 3 * (128 << 20)]);
 }
 
 #[test]

@@ -34,7 +34,7 @@ const RECORDS_MAX: usize = 2000;
 const METRICS_BYTES_MAX: u64 = 64 << 20;
 
 /// Beginnings of tokens and keys.
-const SECRET_STARTS: [&str; 3] = ["tnr_", "tnj_", "tenure-recovery-"];
+const SECRET_STARTS: [&str; 4] = ["tnr_", "tnj_", "tnm_", "tenure-recovery-"];
 
 /// Words in the name of a setting whose value is secret, unless it names a file.
 const SECRET_NAMES: [&str; 3] = ["password", "secret", "token"];
@@ -179,7 +179,7 @@ fn of_platform(client: &ApiClient) -> Vec<Entry> {
         };
         let response = client
             .metrics_ports()
-            .get(address, None, std::time::Duration::from_secs(5));
+            .get(address, target.token(), std::time::Duration::from_secs(5));
         let text = response.and_then(|response| {
             response
                 .into_body()

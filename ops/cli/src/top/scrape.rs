@@ -99,7 +99,7 @@ impl Scraper {
     /// Scrapes one process. The error is the reason why it does not respond.
     fn scrape_one(&self, target: &ScrapeTarget) -> Result<Scrape, String> {
         let address = address(target);
-        match self.get(address) {
+        match self.get(address, target.token()) {
             Ok((200, text)) => Ok((Instant::now(), text)),
             Ok((401, _)) => Err(format!("{address} needs a token: set --metrics-token-file")),
             Ok((status, _)) => Err(format!("{address} responds with status {status}")),
@@ -108,8 +108,9 @@ impl Scraper {
     }
 
     /// Returns the status and the body of a response.
-    fn get(&self, address: &str) -> anyhow::Result<(u16, String)> {
-        let mut answer = match self.ports.get(address, self.metrics_token.as_deref(), RESPONSE_TIMEOUT) {
+    fn get(&self, address: &str, token: Option<&str>) -> anyhow::Result<(u16, String)> {
+        let token = self.metrics_token.as_deref().or(token);
+        let mut answer = match self.ports.get(address, token, RESPONSE_TIMEOUT) {
             Err(ureq::Error::Timeout(_)) => bail!("no response in {RESPONSE_TIMEOUT:?}"),
             Err(ureq::Error::Io(error)) => return Err(error.into()),
             answer => answer?,

@@ -29,6 +29,7 @@ spec:
             - --token-file=/etc/tenure/secrets/controller.token
             - --service={{ .Release.Name }}.{{ $domain }}
             - --ca-config-map={{ .Release.Name }}-ca
+            - --metrics-secret={{ .Release.Name }}-metrics
             {{- if not .Values.clients.certificateSecret }}
             - --domain=svc.{{ .Values.clusterDomain }}
             {{- end }}
@@ -48,6 +49,13 @@ metadata:
   name: {{ .Release.Name }}-ca
   labels: {{ $labels }}
 ---
+# The controller adds the token for Prometheus.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ .Release.Name }}-metrics
+  labels: {{ $labels }}
+---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -64,6 +72,23 @@ rules:
   - { apiGroups: [tenure.dev], resources: [tenureclusters/status], verbs: [patch] }
   - { apiGroups: [tenure.dev], resources: [tenureclusters/finalizers], verbs: [update] }
   - { apiGroups: [""], resources: [configmaps], resourceNames: [{{ .Release.Name }}-ca], verbs: [patch] }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  labels: {{ $labels }}
+rules:
+  - { apiGroups: [""], resources: [secrets], resourceNames: [{{ .Release.Name }}-metrics], verbs: [patch] }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  labels: {{ $labels }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
+subjects:
+  - { kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }} }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

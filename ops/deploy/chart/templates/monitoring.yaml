@@ -11,6 +11,7 @@ spec:
     - port: metrics
       scheme: https
       interval: 15s
+      authorization: { credentials: { name: {{ .Release.Name }}-metrics, key: token } }
       tlsConfig:
         ca: { configMap: { name: {{ .Release.Name }}-ca, key: ca.crt } }
         serverName: metrics.tenure.internal

@@ -76,7 +76,9 @@ async fn dev_json_has_the_documented_keys_and_is_private() {
         found["processes"][1]["ports"],
         json!({"api": dev.base_port, "grpc": dev.base_port + 1})
     );
-    let metrics = [21, 2, 31, 32, 33, 3].map(|offset| format!("https://127.0.0.9:{}/metrics", dev.base_port + offset));
+    let (_, token) = found["metrics"][0].as_str().unwrap().split_once('?').unwrap();
+    let metrics =
+        [21, 2, 31, 32, 33, 3].map(|offset| format!("https://127.0.0.9:{}/metrics?{token}", dev.base_port + offset));
     assert_eq!(found["metrics"], json!(metrics), "in the order of the processes");
     let names: Vec<_> = dev.pids().into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["log-1", "control-1", "data-1", "data-2", "data-3"]);

@@ -201,6 +201,11 @@ async fn every_process_has_the_documented_metrics_in_a_valid_format() {
     for url in &scraper.urls {
         let ready = async || scraper.get(&url.replace("/metrics", "/readyz")).ok();
         assert_eq!(until("the process is ready", ready).await, "ready\n");
+        let as_stranger = || scraper.get(url.split_once('?').unwrap().0);
+        until_true("it needs the token", async || {
+            matches!(as_stranger(), Err(ureq::Error::StatusCode(401)))
+        })
+        .await;
     }
 
     let after = check_metrics_of_requests(&dev, &scraper, &before).await;

@@ -69,7 +69,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
 
   [metrics]                             # port for Prometheus, with TLS. Default: no metrics
   listen = "0.0.0.0:7402"
-  # token_file = "metrics.token"        # token that Prometheus must send
+  # token_file = "metrics.token"        # a token of your own, beside that of the platform
 
   [limits]
   node_lease_millis = 3000              # a node counts as lost after this time without a report

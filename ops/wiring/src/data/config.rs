@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::num::{NonZeroU64, NonZeroUsize};
+use std::num::{NonZeroU16, NonZeroU64, NonZeroUsize};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
@@ -47,7 +47,7 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
 
   [metrics]                           # port for Prometheus, with TLS. Default: no metrics
   listen = "0.0.0.0:7431"
-  # token_file = "metrics.token"      # token that Prometheus must send
+  # token_file = "metrics.token"      # a token of your own, beside that of the platform
 "#;
 
 /// Returns the example for `--help`.
@@ -97,6 +97,9 @@ pub(crate) struct Config {
     /// unit of systemd sets this. Default false. Since 0.2.
     #[serde(default)]
     pub(super) cgroup: bool,
+    /// Number of local ports that the node may use to forward clients to one port of another node. Set it if several nodes share an IP
+    /// address. Default and maximum: all of `net.ipv4.ip_local_port_range`. Since 0.2.
+    pub(super) local_ports: Option<NonZeroU16>,
     /// Test that takes the processes of tenants over. The key exists only in debug builds.
     #[cfg(debug_assertions)]
     mischief: Option<Mischief>,

@@ -46,7 +46,7 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
 
   [metrics]                           # port for Prometheus, with TLS. Default: no metrics
   listen = "0.0.0.0:7421"
-  # token_file = "metrics.token"      # token that Prometheus must send
+  # token_file = "metrics.token"      # a token of your own, beside that of the platform
 
   [dial]                              # rarely needed: replacements for addresses in the bootstrap file
   "10.0.0.2:7411" = "192.0.2.2:7411"

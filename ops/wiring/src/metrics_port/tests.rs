@@ -24,6 +24,10 @@ fn state(token: Option<&str>) -> Arc<HandlerState> {
         measure: OnceLock::new(),
         problem: OnceLock::new(),
         token_sha256: token.map(|token| Sha256::digest(token).into()),
+        credentials: Authority::new()
+            .unwrap()
+            .issue(NodeRole::Log.node(NodeId::new(1)))
+            .unwrap(),
         is_ready: AtomicBool::new(false),
         scrape_lock: Mutex::new(()),
     })
@@ -67,6 +71,28 @@ async fn a_scrape_without_the_token_is_refused() {
     );
     assert!(body.contains("process_resident_memory_bytes "), "{body}");
     assert_eq!(ask(&state, "GET", "/healthz", None).await.0, 200);
+}
+
+#[tokio::test]
+async fn a_process_of_a_platform_shows_its_metrics_only_for_a_current_token() {
+    for own in [None, Some("own")] {
+        let state = state(own);
+        for (current, old) in [("first", "second"), ("second", "first")] {
+            let mut grant = tenure_identity::Grant::clone(&state.credentials.grant());
+            grant.metrics_tokens = [tenure_identity::Fingerprint::of(current.as_bytes())].into();
+            state.credentials.replace(grant).unwrap();
+            for (token, is_valid) in [(current, true), (old, false), ("", false), ("own", own.is_some())] {
+                let as_parameter = ask(&state, "GET", &format!("/metrics?a=b&token={token}"), None).await;
+                let as_bearer = ask(&state, "GET", "/metrics", Some(&format!("Bearer {token}"))).await;
+                assert_eq!(
+                    [as_parameter.0, as_bearer.0],
+                    [if is_valid { 200 } else { 401 }; 2],
+                    "{token}"
+                );
+            }
+            assert_eq!(ask(&state, "GET", "/metrics", None).await.0, 401);
+        }
+    }
 }
 
 #[tokio::test]

@@ -104,6 +104,52 @@ async fn the_requests_of_a_tenant_wait_for_its_own_and_delay_no_others() {
 }
 
 #[tokio::test]
+async fn no_key_of_a_tenant_can_keep_its_admin_from_revoking_it() {
+    let options = crate::Options {
+        requests_per_second: 2,
+        ..crate::Options::default()
+    };
+    let platform = TestPlatform::with(options).await;
+    let demo = platform.tenant("demo").await;
+    let (admin, operator) = (
+        platform.key(Some(demo), Role::Admin).await,
+        platform.key(Some(demo), Role::Operator).await,
+    );
+    let status = async |method, path: &str, token| platform.send(method, path, token, &[], None).await.status.as_u16();
+    let exhaust = async |method, path, answer| {
+        for _ in 0..30 {
+            platform.clock.advance(Duration::from_millis(500));
+            assert!([answer, 429].contains(&status(method, path, &operator).await));
+        }
+        while status(method, path, &operator).await != 429 {}
+    };
+    exhaust("DELETE", "/v1/tenants/demo/clusters/a", 403).await;
+    assert_eq!(
+        status("GET", "/v1/whoami", &operator).await,
+        200,
+        "forbidden requests count apart"
+    );
+    exhaust("POST", "/v1/tenants/demo/clusters/a/snapshots", 404).await;
+    while status("GET", "/v1/whoami", &operator).await != 429 {}
+    platform.clock.advance(Duration::from_millis(500));
+    let permits = &platform.rest.service.running_callers;
+    let running = [(); RUNNING_PER_TENANT_MAX - 1].map(|()| permits.acquire(Caller::Tenant(demo), usize::MAX));
+    assert_eq!(
+        status("GET", "/v1/whoami", &operator).await,
+        429,
+        "the last permit is for admins"
+    );
+
+    let path = format!(
+        "/v1/tenants/demo/api-keys/{}",
+        operator.parse::<crate::Token>().unwrap().id()
+    );
+    assert!(status("DELETE", &path, &admin).await < 300);
+    drop(running);
+    assert_eq!(status("GET", "/v1/whoami", &operator).await, 401);
+}
+
+#[tokio::test]
 async fn a_tenant_adds_audit_rows_far_more_slowly_than_it_may_read() {
     let options = crate::Options {
         requests_per_second: 5,

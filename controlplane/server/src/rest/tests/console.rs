@@ -299,6 +299,7 @@ async fn commands_do_not_use_up_the_changes_of_a_tenant() {
         .unwrap()
         .unwrap();
     let limits = crate::service::rate::Limits::new(&platform.shared.clock, 50);
-    while limits.change(&key, true).is_ok() {}
-    assert_eq!(limits.change(&key, false), Ok(()));
+    let account = crate::service::rate::Account::of(&key, &crate::requests::commands::RUN);
+    while limits.change(account, true).is_ok() {}
+    assert_eq!(limits.change(account, false), Ok(()));
 }

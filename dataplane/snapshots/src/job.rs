@@ -1,0 +1,141 @@
+//! Job: one task on one stream, with the memory that is reserved for it.
+//! Guarantees that a job ends: at its deadline, when its order is withdrawn, or when it creates a large shard and the writes of another
+//! tenant wait for its memory. Leaves to the `scheduler` when it begins.
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tenure_types::{BootTime, Clock, StreamId};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::failure::{Failure, Retry};
+use crate::orders::{Order, Orders, Origin};
+use crate::parser::Parser;
+use crate::scheduler::{Scheduler, Task};
+use crate::store::StreamContents;
+
+/// Time in which a job that was stopped can remove its unfinished uploads.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Memory that a byte of records is expected to take when it is applied. A job that needs more begins again.
+const MEMORY_PER_RECORD_BYTE: u64 = 4;
+
+/// Memory that a job reserves besides that for the data which is known, in bytes.
+const UNKNOWN_BYTES: u64 = 32 << 20;
+
+/// Running job. Its memory is free when it is dropped, also if its work was abandoned.
+pub(crate) struct Job<'a> {
+    pub(crate) order: &'a Order,
+    pub(crate) task: Task,
+    pub(crate) began: BootTime,
+    pub(crate) reserved_bytes: u64,
+    pub(crate) scheduler: &'a Mutex<Scheduler>,
+    pub(crate) clock: &'a dyn Clock,
+}
+
+/// Result of a job.
+pub(crate) enum Ended {
+    Done,
+    Failed(Failure),
+    /// The order is gone, or has become one to remove the stream.
+    Withdrawn,
+}
+
+impl Job<'_> {
+    /// Runs `work`, and stops it when the job has to end. `starving` is notified while a tenant whose log is full waits for memory.
+    pub(crate) async fn run(
+        &self,
+        parser: &mut Parser,
+        mut orders: watch::Receiver<Arc<Orders>>,
+        starving: &Notify,
+        work: impl AsyncFnOnce(&mut Parser) -> Result<(), Failure>,
+    ) -> Ended {
+        let (order, time_max, stop) = (self.order, parser.job_time_max(), parser.stopper());
+        let is_withdrawn =
+            |orders: &Arc<Orders>| (orders.streams.get(&order.stream)).is_none_or(|now| now.remove != order.remove);
+        let overdue = async {
+            let Some(time) = time_max else { return pending().await };
+            sleep(time).await;
+            format!(
+                "the job was stopped after {time:?}: is the object store slow, or the file too large for the shard?"
+            )
+        };
+        let failed = |reason| {
+            let retry = Retry::Later;
+            Ended::Failed(Failure { reason, retry })
+        };
+        let mut work = pin!(work(parser));
+        let ended = tokio::select! {
+            biased;
+            done = &mut work => return done.map_or_else(Ended::Failed, |()| Ended::Done),
+            _ = orders.wait_for(is_withdrawn) => Ended::Withdrawn,
+            reason = overdue => failed(reason),
+            () = starving.notified(), if self.gives_way() => failed(
+                "the job was stopped, because a running cluster needed the memory of the snapshotter: if this recurs, raise its memory_bytes".to_owned(),
+            ),
+        };
+        stop();
+        match timeout(STOP_TIMEOUT, work).await {
+            Ok(Ok(())) => Ended::Done,
+            Ok(Err(_)) | Err(_) => ended,
+        }
+    }
+
+    /// Whether the job is a large import or restore. No client depends on its shard yet, and it can take far longer than a snapshot.
+    fn gives_way(&self) -> bool {
+        let is_new = matches!(self.order.origin, Some(Origin::RdbFile(_) | Origin::Moments(_)));
+        let scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
+        is_new && matches!(self.task, Task::Begin | Task::RetryBegin) && self.reserved_bytes > scheduler.spare_bytes()
+    }
+}
+
+impl Drop for Job<'_> {
+    fn drop(&mut self) {
+        let took = self.clock.boot().elapsed_since(self.began);
+        (self.scheduler.lock().unwrap_or_else(PoisonError::into_inner)).end(self.order.tenant, took);
+    }
+}
+
+/// Returns the memory that a task is expected to need. `appended_bytes` is the size of all records of its stream so far.
+pub(crate) fn expected_bytes<'c>(
+    order: &Order,
+    task: Task,
+    appended_bytes: u64,
+    contents: impl Fn(StreamId) -> Option<&'c StreamContents>,
+) -> u64 {
+    let manifests = |stream| {
+        contents(stream)
+            .into_iter()
+            .flat_map(|all| &all.snapshots)
+            .map(|one| &one.manifest)
+    };
+    // The work begins with a snapshot, which may be from before the memory limit was lowered.
+    let loaded = order.sources().chain([order.stream]).flat_map(manifests);
+    let loaded_bytes = loaded.map(|manifest| manifest.memory_bytes).max().unwrap_or(0);
+    match task {
+        Task::Remove | Task::SetLostAside => 0,
+        Task::Begin | Task::RetryBegin => {
+            // Keys of earlier sources are in memory while the next one is loaded.
+            let joined_bytes = order.sources().nth(1).and(order.memory_bytes_max).unwrap_or(0);
+            loaded_bytes.saturating_add(joined_bytes).max(order.data_bytes_max())
+        }
+        Task::Snapshot(_) | Task::CleanUp => {
+            let covered_bytes = manifests(order.stream)
+                .next_back()
+                .map_or(0, |newest| newest.appended_bytes);
+            let added_bytes = appended_bytes
+                .saturating_sub(covered_bytes)
+                .saturating_mul(MEMORY_PER_RECORD_BYTE);
+            let expected = loaded_bytes.saturating_add(added_bytes).saturating_add(UNKNOWN_BYTES);
+            expected.min(order.data_bytes_max()).max(loaded_bytes)
+        }
+    }
+}
+
+/// Returns the memory for the next attempt of a job that has outgrown its reservation.
+pub(crate) fn grown_bytes(reserved_bytes: u64) -> u64 {
+    reserved_bytes.max(UNKNOWN_BYTES).saturating_mul(4)
+}
