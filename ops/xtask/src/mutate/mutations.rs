@@ -1038,8 +1038,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "store-of-another-platform",
         file: "dataplane/snapshots/src/snapshotter.rs",
-        text: "            self.check_store().await?;\n            self.carry_out(&mut parser, order, task).await\n",
-        without: "            self.carry_out(&mut parser, order, task).await\n",
+        text: "            self.check_store().await?;\n            self.carry_out(parser, order, task).await\n",
+        without: "            self.carry_out(parser, order, task).await\n",
         target: "--package tenure-snapshots --lib",
         test: "tests::rounds::nothing_is_removed_from_the_store_of_another_platform",
     },
