@@ -162,7 +162,7 @@ local function ask(name, kind, ...)
     return host[1](kind, ...)
 end
 
-local globals, helpers, forget_seed = standard(guarded_library(natives.search), check_arguments, natives.cjson.null, natives.RESULTS_MAX)
+local globals, helpers, generator = standard(guarded_library(natives.search), check_arguments, natives.cjson.null, natives.RESULTS_MAX)
 local text, sha1hex = helpers.text, guarded(natives.sha1hex)
 
 -- `redis`, and `server` as Valkey also names it. The name appears in messages.
@@ -555,7 +555,7 @@ return {
     -- Runs a function. Returns whether it succeeded, and its result or the description of its error.
     run = function(body, ...)
         main, registered = running(), nil
-        forget_seed()
+        generator.is_seeded = false
         local succeeded, result = xpcall(body, describe, ...)
         main = nil
         return succeeded, result
@@ -563,7 +563,7 @@ return {
     -- Runs the code of a library. Returns whether it succeeded, and the registered functions or the description of its error.
     run_library = function(body)
         main, registered = nil, {}
-        forget_seed()
+        generator.is_seeded = false
         local succeeded, problem = xpcall(body, describe)
         local functions = registered
         registered = nil

@@ -150,11 +150,9 @@ end
 
 -- State of `lrand48` (POSIX), which Redis uses: 48 bits, in halves whose products are exact. Each script gets its own with its first number.
 local HALF = 2 ^ 24
-local random_high, random_low = nil, nil
-
-local function forget_seed()
-    random_low = nil
-end
+local random_high, random_low = 0, 0
+-- A table and no function, because a call would cost each script two interrupts.
+local generator = { is_seeded = false }
 
 local function checked_int(value, index, name)
     value = int(value)
@@ -167,11 +165,13 @@ end
 function lua.math.randomseed(seed)
     local state = checked_int(seed, 1, "randomseed") % 2 ^ 32 * 2 ^ 16 + 0x330E
     random_high, random_low = state // HALF, state % HALF
+    generator.is_seeded = true
 end
 
 function lua.math.random(...)
-    if not random_low then
+    if not generator.is_seeded then
         random_high, random_low = math.random(HALF) - 1, math.random(HALF) - 1
+        generator.is_seeded = true
     end
     local low = random_low * 0xECE66D + 0xB
     random_high, random_low = (random_high * 0xECE66D + random_low * 0x5DE + low // HALF) % HALF, low % HALF
@@ -498,4 +498,4 @@ function helpers.concat(left, right)
     return if type(left_text) == "string" and type(right_text) == "string" then left_text .. right_text else left .. right
 end
 
-return lua, helpers, forget_seed
+return lua, helpers, generator
