@@ -14,7 +14,7 @@ pub struct Event {
     /// `failover`, `node-lost`, `node-back`, `replica-moved`, `placement-braked`, `database-behind`, `plugin-pushed`, `plugin-deleted`,
     /// `plugin-attaching`, `plugin-attached`, `plugin-detaching`, `plugin-detached`, `plugin-quarantined`, `plugin-released`,
     /// `node-outdated`, `log-node-lost`, `log-node-back`, `log-group-stopped`, `log-group-back`, `certificate-expiring`,
-    /// `tenant-updated`, `ports-freed`, `node-crashed`, `tenant-code-blocked`, `snapshots-stale`, `snapshots-fresh`,
+    /// `tenant-updated`, `ports-freed`, `snapshots-stale`, `snapshots-fresh`,
     /// `restore-window-shortened`, `restore-window-kept`, `operation-cancelled`, `user-changed`, `user-deleted`,
     /// `client-certificates-changed`.
     pub kind: String,

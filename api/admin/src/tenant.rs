@@ -43,8 +43,7 @@ pub struct CreateTenant {
     pub name: String,
 }
 
-/// Request body of `PATCH /v1/tenants/{tenant}`. An absent setting stays as it is. `scripts` or `plugins` also clears the crashes of data nodes
-/// that were blamed on that kind of code. The highest value of a quota means no limit.
+/// Request body of `PATCH /v1/tenants/{tenant}`. An absent setting stays as it is. The highest value of a quota means no limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateTenant {

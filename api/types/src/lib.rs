@@ -39,7 +39,7 @@ pub use portion::Portion;
 pub use process_report::{ProcessReport, Protection, Sandbox, StoreSeen};
 pub use quota::{Quota, QuotaUse, TenantLoad, fair_share, size};
 pub use stream_id::{ParseStreamIdError, StreamId};
-pub use tenant_spec::{TenantCode, TenantSpec};
+pub use tenant_spec::TenantSpec;
 pub use time::{BootTime, Clock, WallTime};
 pub use timeline::Timeline;
 pub use user::{

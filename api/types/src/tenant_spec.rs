@@ -45,50 +45,7 @@ pub struct TenantSpec {
     pub ports_max: Option<u64>,
 }
 
-/// Kind of a tenant's code that runs in the process of a data node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TenantCode {
-    /// Lua scripts and functions.
-    Scripts,
-    /// WASM plugins.
-    Plugins,
-}
-
-impl TenantCode {
-    /// All kinds.
-    pub const ALL: [Self; 2] = [Self::Scripts, Self::Plugins];
-
-    /// Returns the kind with this [name](Self::name).
-    pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|code| code.name() == name)
-    }
-
-    /// Returns the name of its setting.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Scripts => "scripts",
-            Self::Plugins => "plugins",
-        }
-    }
-}
-
 impl TenantSpec {
-    /// Whether the tenant's clusters run this kind of code.
-    pub const fn allows(self, code: TenantCode) -> bool {
-        match code {
-            TenantCode::Scripts => self.scripts,
-            TenantCode::Plugins => self.plugins,
-        }
-    }
-
-    /// Turns a kind of code on or off.
-    pub const fn set(&mut self, code: TenantCode, is_on: bool) {
-        match code {
-            TenantCode::Scripts => self.scripts = is_on,
-            TenantCode::Plugins => self.plugins = is_on,
-        }
-    }
-
     /// Returns the value of a quota.
     pub fn quota(mut self, quota: Quota) -> u64 {
         *self.quota_mut(quota)

@@ -316,26 +316,14 @@ pub struct Hello {
     /// Empty if there is no endpoint.
     #[prost(string, tag = "9")]
     pub metrics: ::prost::alloc::string::String,
-    /// Crashes of earlier processes. The node sends them until it gets a Desired, so one can arrive twice.
-    #[prost(message, repeated, tag = "10")]
-    pub crashes: ::prost::alloc::vec::Vec<Crash>,
     /// Generation of the Desired on the node's disk; 0 if it has none, or has refused the last one. Absent if the node is of an earlier build,
     /// which takes no DesiredChange.
     #[prost(uint64, optional, tag = "11")]
     pub generation: ::core::option::Option<u64>,
 }
-/// End of a node's process by a fault, such as SIGSEGV, on a thread that ran the code of a tenant.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Crash {
-    #[prost(uint64, tag = "1")]
-    pub tenant: u64,
-    /// Kind of the code: "scripts" or "plugins".
-    #[prost(string, tag = "2")]
-    pub code: ::prost::alloc::string::String,
-    /// Time by the node's clock, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "3")]
-    pub at_millis: u64,
-}
+/// Not used since 0.2.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Crash {}
 /// Range of ports; both ends are included.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortRange {

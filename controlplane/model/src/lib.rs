@@ -70,7 +70,7 @@ pub use record::{AuditRow, Event, Remembered};
 pub use resharding::{Lineage, Phase, Resharding, Stage, common_slots};
 pub use snapshot::{ListedSnapshot, Moments, Removal, SavedPoint, SavedStream, Snapshot, SnapshotFailure, Snapshotter};
 pub use table::Table;
-pub use tenant::{Crash, Tenant};
+pub use tenant::Tenant;
 pub use tenure_types::size;
 pub use upgrade::LeftBehind;
 pub use usage::{Hour, StreamUsage, Sweep, Usage, UsageSum, oldest_usage, sweep};

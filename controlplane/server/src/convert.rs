@@ -3,10 +3,8 @@
 
 use std::net::SocketAddr;
 
-use tenure_control_model::{Crash, Loading, NodeReport, PluginSeen, PortRange, Refusal, ReplicaSeen, Standing};
-use tenure_types::{
-    Check, Epoch, Host, Incarnation, Lsn, NodeId, Portion, StreamId, TenantCode, TenantId, TenantLoad, WallTime,
-};
+use tenure_control_model::{Loading, NodeReport, PluginSeen, PortRange, Refusal, ReplicaSeen, Standing};
+use tenure_types::{Check, Epoch, Host, Incarnation, Lsn, NodeId, Portion, StreamId, TenantId, TenantLoad, WallTime};
 use tenure_wire::control_v1 as wire;
 
 /// Maximum length of a text from a node, in bytes. Longer texts are truncated.
@@ -15,9 +13,6 @@ const TEXT_BYTES_MAX: usize = 1024;
 const REPLICAS_MAX: usize = 100_000;
 /// Maximum number of port ranges that one node offers.
 const PORT_RANGES_MAX: usize = 1024;
-/// Maximum number of crashes that are taken from one node at once.
-const CRASHES_MAX: usize = 64;
-
 /// Properties of a data node that registers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Registration {
@@ -30,8 +25,6 @@ pub(crate) struct Registration {
     pub(crate) ports: Vec<PortRange>,
     pub(crate) memory_bytes: u64,
     pub(crate) metrics: Option<SocketAddr>,
-    /// Crashes of its earlier processes, with the tenants whose code ran.
-    pub(crate) crashes: Vec<(TenantId, Crash)>,
 }
 
 /// Field of a message with an invalid value.
@@ -62,14 +55,7 @@ pub(crate) fn registration(hello: wire::Hello) -> Result<Registration, InvalidFi
         )),
     };
     let host = hello.host.parse::<Host>().ok();
-    let crash = |crash: &wire::Crash| {
-        let (node, at) = (NodeId::new(hello.node), WallTime::from_unix_millis(crash.at_millis));
-        // A newer node may know more kinds.
-        let code = TenantCode::named(&crash.code)?;
-        Some((TenantId::new(crash.tenant), Crash { node, code, at }))
-    };
     Ok(Registration {
-        crashes: hello.crashes.iter().filter_map(crash).take(CRASHES_MAX).collect(),
         node: Some(hello.node)
             .filter(|node| *node > 0)
             .map(NodeId::new)
@@ -237,7 +223,6 @@ mod tests {
             memory_bytes: 1 << 30,
             engine_version: 2,
             metrics: "0.0.0.0:7431".to_owned(),
-            crashes: Vec::new(),
             generation: None,
         }
     }

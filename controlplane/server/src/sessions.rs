@@ -6,7 +6,6 @@
 //! Reports are in SQL within a fraction of a second, where the reconcilers read them.
 
 mod buffer;
-mod crashes;
 mod module;
 mod plugin_logs;
 mod restarts;
@@ -223,7 +222,7 @@ impl Sessions {
         stored.map_err(|_| Status::unavailable("the database of the control plane does not answer"))
     }
 
-    /// Stores the properties of a node, and its crashes.
+    /// Stores the properties of a node.
     async fn register(&self, registration: &Registration) -> Result<(), NotRegistered> {
         for _ in 1..REGISTER_ATTEMPTS_MAX {
             match self.try_to_register(registration).await {
@@ -271,7 +270,7 @@ impl Sessions {
             });
         }
         let expect = known.map_or(Expect::Absent, |known| Expect::Revision(known.revision));
-        let mut change = crashes::blame(&self.shared, &world, &registration.crashes);
+        let mut change = Change::default();
         // Not refused, because its replicas may be the only ones. Machines may have swapped their addresses.
         if let Some(port) = world.foreign_port_at(node.id, &node.host) {
             let message = format!(
@@ -631,7 +630,6 @@ mod tests {
                 ports: vec![PortRange { first, last }],
                 memory_bytes: 1,
                 metrics: None,
-                crashes: Vec::new(),
             };
             let sessions = sessions.clone();
             async move { sessions.register(&registration).await }

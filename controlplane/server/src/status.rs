@@ -14,7 +14,7 @@ use tenure_admin::HealthState::{self, Degraded, Down, Healthy};
 use tenure_admin::{Component, ConditionStatus, ConditionType, Finding, Status};
 use tenure_control_model::{Cluster, ClusterState, Node, NodePolicy, Shard, Standing, TenantKey, size};
 use tenure_log::{GroupStatus, LogStatus, ROUND_TRIP_MAX};
-use tenure_types::{Check, ClusterMode, GroupId, TenantCode};
+use tenure_types::{Check, ClusterMode, GroupId};
 
 use crate::observed::{is_recent, since};
 use crate::processes::{CONTROL_PLANE_TIMEOUT, UNLIST_AFTER};
@@ -426,14 +426,6 @@ fn clusters(view: &View, only: Option<TenantKey>) -> Component {
         .filter(|tenant| only.is_none_or(|id| id == tenant.id))
     {
         let name = tenant.name.as_str();
-        for code in TenantCode::ALL.into_iter().filter(|code| tenant.is_blocked(*code)) {
-            let message = format!("its {} are turned off, because data nodes crashed in them", code.name());
-            let hint = format!(
-                "an operator turns them on: tenure tenant update {name} --{} on",
-                code.name()
-            );
-            found.add(Degraded, &format!("{code:?}Blocked"), name, message, &hint);
-        }
         for cluster in view.clusters_of(tenant.id) {
             let problem = worst_problem(view, cluster);
             let is_active = cluster.state == ClusterState::Active;

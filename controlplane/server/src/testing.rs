@@ -131,7 +131,6 @@ pub(crate) fn world() -> World {
             number: TenantId::new(1),
             name: "demo".parse().unwrap(),
             spec: tenure_types::TenantSpec::default(),
-            crashes: Vec::new(),
             created_at: before(1_000_000),
             revision: Revision::FIRST,
         }]

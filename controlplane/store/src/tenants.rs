@@ -1,11 +1,8 @@
-//! Tenants.
+//! Tenants. The column `crashes` is unused. It stays for control planes of 0.1 that run on the same database during an upgrade.
 
-use serde::{Deserialize, Serialize};
-use tenure_control_model::{Crash, Expect, Revision, Tenant, TenantKey};
-use tenure_types::{NodeId, TenantCode, WallTime};
+use tenure_control_model::{Expect, Revision, Tenant, TenantKey};
 
 use crate::StoreError;
-use crate::column::List;
 use crate::sql::{Row, SqlError, Transaction, Value, deleted, insert_or_update, put as put_one, read, values};
 
 const ALL: &str = "
@@ -14,7 +11,6 @@ SELECT
     number,
     name,
     spec,
-    crashes,
     created_at,
     revision
 FROM tenants
@@ -26,11 +22,10 @@ INSERT INTO tenants (
     number,
     name,
     spec,
-    crashes,
     created_at,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, 1)";
+VALUES ($1, $2, $3, $4, $5, 1)";
 
 const UPDATE: &str = "
 UPDATE tenants
@@ -38,10 +33,9 @@ SET
     number = $2,
     name = $3,
     spec = $4,
-    crashes = $5,
-    created_at = $6,
+    created_at = $5,
     revision = revision + 1
-WHERE id = $1 AND revision = $7";
+WHERE id = $1 AND revision = $6";
 
 const DELETE: &str = "
 DELETE FROM tenants
@@ -68,46 +62,17 @@ fn columns(tenant: &Tenant) -> Vec<Value> {
         tenant.number,
         tenant.name.clone(),
         tenant.spec,
-        List(tenant.crashes.iter().map(StoredCrash::of).collect()),
         tenant.created_at
     ]
 }
 
 fn tenant(row: &Row) -> Result<Tenant, SqlError> {
-    let crashes: List<StoredCrash> = row.get("crashes")?;
     Ok(Tenant {
         id: row.get("id")?,
         number: row.get("number")?,
         name: row.get("name")?,
         spec: row.get("spec")?,
-        crashes: crashes.0.iter().filter_map(StoredCrash::crash).collect(),
         created_at: row.get("created_at")?,
         revision: row.get("revision")?,
     })
-}
-
-#[derive(Serialize, Deserialize)]
-struct StoredCrash {
-    node: u64,
-    code: String,
-    /// In milliseconds since the Unix epoch.
-    at: u64,
-}
-
-impl StoredCrash {
-    fn of(crash: &Crash) -> Self {
-        Self {
-            node: crash.node.get(),
-            code: crash.code.name().to_owned(),
-            at: crash.at.as_unix_millis(),
-        }
-    }
-
-    fn crash(&self) -> Option<Crash> {
-        Some(Crash {
-            node: NodeId::new(self.node),
-            code: TenantCode::named(&self.code)?,
-            at: WallTime::from_unix_millis(self.at),
-        })
-    }
 }

@@ -541,7 +541,6 @@ impl Introduction {
             memory_bytes: self.memory_bytes,
             engine_version: engine_version.get().into(),
             metrics: self.metrics.map_or_else(String::new, |address| address.to_string()),
-            crashes: Vec::new(),
             generation: Some(generation),
         }
     }

@@ -34,7 +34,6 @@ use ipnet::IpNet;
 use tenure_lobby::{Closer, Lobby, Seat};
 use tenure_tenant::forwarded::{Forwarded, MOVE_TIMEOUT, Purpose};
 use tenure_tenant::observe::Watchers;
-use tenure_tenant::process::Pools;
 use tenure_tenant::sockets::{BACKLOG, canonical, pause_after, set_options};
 use tenure_types::{GroupId, StreamId};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -49,6 +48,7 @@ use self::client::{Arrived, GRACE};
 use self::destinations::Destinations;
 pub(crate) use self::origin::Origin;
 use crate::layout::{GatewayLayout, ReplicaLayout};
+use crate::pool::Pool;
 use crate::task::Task;
 
 /// Timeout of the first bytes of a client.
@@ -75,6 +75,7 @@ struct Forwarding {
     /// Held by each client that isn't connected with a primary yet.
     arriving: Arc<()>,
     destinations: Destinations,
+    files: Arc<Pool>,
     /// Seats clients until a primary has taken them. That replica seats them again, until their login.
     lobby: Lobby,
     closer: Closer,
@@ -98,15 +99,16 @@ impl Gateway {
         runtime: Handle,
         origin: Origin,
         watchers: &Arc<Watchers>,
-        (pools, lobby): (&Pools, &Lobby),
+        (files, lobby): (&Arc<Pool>, &Lobby),
         is_cut_off: watch::Receiver<bool>,
     ) -> Self {
         let forwarding = Forwarding {
             origin: Arc::new(origin),
             arriving: Arc::default(),
-            destinations: Destinations::new(watchers, pools, is_cut_off),
+            destinations: Destinations::new(watchers, is_cut_off),
+            files: Arc::clone(files),
             lobby: lobby.clone(),
-            closer: pools.closer.sibling(),
+            closer: Closer::new(lobby.capacity()),
             load_balancers: watch::Sender::default(),
             counters: Arc::default(),
         };
@@ -330,9 +332,13 @@ impl Forwarding {
                     arrived.destination.location().borrow().stream,
                 );
                 self.lobby.reseat(&seat, source, stream.to_bits());
-                let connected =
-                    Box::pin(seat.unless_evicted(arrived.connect(&self.origin, &self.destinations, &self.counters)))
-                        .await;
+                let connected = Box::pin(seat.unless_evicted(arrived.connect(
+                    &self.origin,
+                    &self.files,
+                    &self.destinations,
+                    &self.counters,
+                )))
+                .await;
                 connected.unwrap_or(Err(Refusal::NoPrimary))
             }
             Err(refusal) => Err(refusal),

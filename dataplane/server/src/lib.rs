@@ -15,7 +15,7 @@
 //! metrics, probe, gateway, entrances       # the ports
 //! tenants                                  # all orders and notices
 //! reports, room, plugins, user_changes     # services for tenants
-//! process, resolver, local_ports, layout, task, generated
+//! process, resolver, local_ports, pool, layout, task, generated
 //! ```
 
 mod control;
@@ -27,6 +27,7 @@ mod local_ports;
 mod metrics;
 mod node;
 mod plugins;
+mod pool;
 mod probe;
 mod process;
 mod reports;

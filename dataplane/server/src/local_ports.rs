@@ -9,9 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use tenure_lobby::Network;
-use tenure_tenant::process::{Account, Pool, Share};
 use tenure_types::{Address, TenantId};
 use tokio::runtime::Handle;
+
+use crate::pool::{Pool, Share};
 
 /// Length of TIME-WAIT in Linux, and the slack of its timer.
 const TIME_WAIT: Duration = Duration::from_secs(65);
@@ -99,8 +100,8 @@ impl LocalPorts {
         });
         let client = (to.clone(), tenant, source.map(Network::from));
         let waiting = taken.waiting.get(&client).copied().unwrap_or(0);
-        let share = Account::of(&pool, tenant).take(1);
-        let share = share.filter(|share| waiting <= share.available().saturating_mul(AVAILABLE_MULTIPLE_MAX));
+        let share = pool.take(tenant, 1);
+        let share = share.filter(|_| waiting <= pool.available(tenant).saturating_mul(AVAILABLE_MULTIPLE_MAX));
         let text = "the tenant has used up its share of this node's local ports";
         Ok(LocalPort {
             all: Arc::clone(self),

@@ -31,7 +31,7 @@ use tenure_ownership::ENGINE_VERSION;
 use tenure_tenant::forwarded::ForwarderId;
 use tenure_tenant::messages::{LogLine, ReplicaReport, Settings};
 use tenure_tenant::observe::observe_all;
-use tenure_tenant::process::{Clocks, Pools, Seeds};
+use tenure_tenant::process::{Clocks, Seeds};
 use tenure_types::{Clock, FailedCheck, LeaseLength, NodeId, StreamId};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
@@ -43,6 +43,7 @@ use crate::gateway::{Gateway, Origin};
 use crate::local_ports::{LocalPorts, PortSettings};
 use crate::metrics::{self, Measurer};
 use crate::plugins::{Attached, ModuleReader, PluginReport, PluginService};
+use crate::pool::Pool;
 use crate::probe::{Path, Probes};
 use crate::process::{Launcher, Memory, Process, ServeSnapshot};
 use crate::reports::Reports;
@@ -61,6 +62,16 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(11);
 
 /// Timeout for the removal of a replica whose stream is needed by another one. Longer than a removal may take.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(11);
+
+/// Number of connections that each tenant can always have.
+const CONNECTIONS_GUARANTEED: usize = 16;
+
+/// Memory of a connection that has not logged in, in bytes: what it may send and receive, and the buffers of TLS.
+const SEAT_BYTES: usize = 128 << 10;
+
+/// Limits of the number of seats in the lobby.
+const SEATS_MIN: usize = 16;
+const SEATS_MAX: usize = 8192;
 
 /// Options of a data node.
 #[derive(Debug, Clone)]
@@ -177,7 +188,11 @@ impl DataNode {
         let (for_children, for_watch) = (Service::start("children")?, Service::start("watch")?);
         let for_clients = Service::start_parallel("gateway", gateway_threads())?;
         let for_signing = Service::start_parallel("signing", gateway_threads())?;
-        let (connections_max, clients_memory_bytes_max) = (options.connections_max, options.clients_memory_bytes_max);
+        let clients_memory_bytes_max = options.clients_memory_bytes_max;
+        // The lobby needs no more than five eighths as much memory again. As many connections may linger as it has seats.
+        let seats = (options.connections_max / 16).min(clients_memory_bytes_max / 8 * 5 / SEAT_BYTES);
+        let seats = seats.clamp(SEATS_MIN, SEATS_MAX);
+        let connections_max = options.connections_max.saturating_sub(2 * seats);
         let process = Process {
             settings: Settings {
                 node: options.node,
@@ -186,7 +201,8 @@ impl DataNode {
                 lease: options.lease,
                 reply_deadline: options.reply_deadline,
                 engine_version: options.engine_version,
-                connections_max,
+                connections_max: connections_max.max(CONNECTIONS_GUARANTEED),
+                seats,
                 clients_memory_bytes_max,
             },
             end_after: options.end_after,
@@ -199,9 +215,9 @@ impl DataNode {
             for_children: for_children.runtime().clone(),
             for_watch: for_watch.runtime().clone(),
             for_signing: for_signing.runtime().clone(),
-            pools: Pools::new(connections_max, clients_memory_bytes_max),
+            files: Pool::new(connections_max, CONNECTIONS_GUARANTEED),
             local_ports: LocalPorts::new(options.local_ports),
-            lobby: Lobby::new(Pools::seats(connections_max, clients_memory_bytes_max)),
+            lobby: Lobby::new(seats),
             seeds: Seeds::new(options.seed),
         };
         let (runtime, (alive, tenants_alive)) = (for_clients.runtime().clone(), mpsc::channel(1));
@@ -226,7 +242,7 @@ impl DataNode {
                 Arc::clone(&tenants.process.local_ports),
             ),
             &tenants.services.watchers,
-            (&tenants.process.pools, &tenants.process.lobby),
+            (&tenants.process.files, &tenants.process.lobby),
             tenants.users_lease.losses(),
         ));
         for_clients.run(&gateway, |gateway| gateway.observe());

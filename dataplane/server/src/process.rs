@@ -12,12 +12,13 @@ use tenure_lobby::Lobby;
 use tenure_log::Log;
 use tenure_tenant::Parts;
 use tenure_tenant::messages::Settings;
-use tenure_tenant::process::{Clocks, Pools, Seeds};
+use tenure_tenant::process::{Clocks, Seeds};
 use tenure_types::{StreamId, TenantId};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 use crate::local_ports::LocalPorts;
+use crate::pool::Pool;
 
 /// Maximum interval between looks at a child that was killed.
 const END_INTERVAL_MAX: Duration = Duration::from_millis(20);
@@ -143,8 +144,8 @@ pub(crate) struct Process {
     pub(crate) for_watch: Handle,
     /// Threads that sign handshakes.
     pub(crate) for_signing: Handle,
-    /// Forwarded connections.
-    pub(crate) pools: Pools,
+    /// Files for the connections of tenants.
+    pub(crate) files: Arc<Pool>,
     pub(crate) local_ports: Arc<LocalPorts>,
     /// Connections that have not logged in, on all ports and in all processes, by source address.
     pub(crate) lobby: Lobby,

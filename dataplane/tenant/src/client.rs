@@ -29,7 +29,7 @@ pub(crate) use self::inbox::{Push, UNREAD_BYTES_MAX, link_unread_bytes_max};
 pub(crate) use self::memory::OUTPUT_BYTES_AHEAD;
 pub(crate) use self::monitors::{MONITORS_MAX, MonitorLine};
 pub(crate) use self::tracker::{PREFIX_BYTES, Tracker, TrackingMode};
-use crate::budget::{Budget, Connected};
+use crate::budget::{Budget, Share};
 use crate::command_name::CommandName;
 use crate::forwarded::ForwarderId;
 use crate::quota::Counted;
@@ -361,7 +361,7 @@ pub(crate) const LOGIN_BYTES_MAX: u64 = 64 << 10;
 pub(crate) struct Clients {
     all: RefCell<BTreeMap<u64, Rc<Client>>>,
     /// Connections of the tenant that its admitted clients have taken, by ID.
-    admitted: RefCell<BTreeMap<u64, (Connected, Option<Counted>)>>,
+    admitted: RefCell<BTreeMap<u64, (Share, Option<Counted>)>>,
     /// Sum of the memory of the clients, in bytes.
     memory_bytes: Cell<usize>,
     /// Memory of the messages that they share, in bytes.
@@ -418,7 +418,7 @@ impl Clients {
 
     /// Whether one more client may log in, within `connections_max` of this replica and the tenant's share of the node.
     pub(crate) fn has_room(&self, connections_max: usize) -> bool {
-        self.admitted.borrow().len() < connections_max && self.budget.connect().is_some()
+        self.admitted.borrow().len() < connections_max && self.budget.connections.available() > 0
     }
 
     /// Counts a client that has logged in for the tenant. The caller has checked [`Clients::has_room`]. `counted`: its part of the quota.
@@ -426,7 +426,7 @@ impl Clients {
         client.is_admitted.set(true);
         self.admitted
             .borrow_mut()
-            .insert(client.id, (self.budget.connect_anyway(), counted));
+            .insert(client.id, (self.budget.connections.take_anyway(1), counted));
     }
 
     pub(crate) fn remove(&self, id: u64) {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tenure_scripts::Compiler;
 use tokio::runtime::{Builder, Runtime};
 
-pub use crate::budget::{Account, Pool, Pools, Share};
+use crate::budget::Limits;
 use crate::client::ClientIds;
 pub use crate::clocks::Clocks;
 use crate::leases::Pulse;
@@ -33,7 +33,7 @@ pub(crate) struct Process {
     pub(crate) snapshots: Option<Arc<dyn Snapshots>>,
     pub(crate) compiler: Arc<dyn Compiler>,
     pub(crate) plugin_host: PluginHostFactory,
-    pub(crate) pools: Pools,
+    pub(crate) limits: Limits,
     pub(crate) seeds: Seeds,
     pub(crate) client_ids: Arc<ClientIds>,
 }

@@ -12,7 +12,7 @@ use tenure_scripts::{Compiler, CompilerPool};
 use tenure_types::Clock;
 use tokio::runtime::Builder;
 
-use crate::budget::Pools;
+use crate::budget::Limits;
 use crate::client::ClientIds;
 use crate::clocks::Clocks;
 use crate::messages::{Order, Passed, Start};
@@ -83,8 +83,7 @@ fn process(start: Start, parts: Parts, node: &Arc<Node>) -> io::Result<Process> 
         snapshots: parts.read_snapshot.map(snapshots),
         compiler: (parts.compiler).unwrap_or_else(|| Arc::new(CompilerPool::new(Arc::clone(node) as _))),
         plugin_host: parts.plugin_host,
-        pools: Pools::new(start.settings.connections_max, start.settings.clients_memory_bytes_max)
-            .with_excess(crate::layout::limit(start.excess_bytes_max)),
+        limits: Limits::new(&start.settings, crate::layout::limit(start.excess_bytes_max)),
         seeds: Seeds::new(start.seed),
         client_ids: Arc::new(ClientIds::new()),
         settings: start.settings,

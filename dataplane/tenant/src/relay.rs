@@ -39,7 +39,7 @@ use tokio_rustls::TlsConnector;
 use tracing::warn;
 
 pub(crate) use self::acks::{ACK_INTERVAL, APPLIED, collect_acks, has_follower};
-use crate::budget::{Budget, Connected, Share};
+use crate::budget::{Budget, Share};
 use crate::error_chain;
 use crate::layout::{ReplicaLayout, ShardLayout, limit};
 use crate::messages::Reply;
@@ -319,7 +319,7 @@ impl Peer {
 
     async fn connect(&self, replica: &Replica, stream: StreamId) -> Result<Link, LinkError> {
         let (cluster, budget) = (replica.cluster(), &replica.services.budget);
-        let connected = budget.connect().ok_or(LinkError::NoConnections)?;
+        let connected = budget.connections.take(1).ok_or(LinkError::NoConnections)?;
         let began = Instant::now();
         let (socket, is_open) = replica.services.node.connect(stream, self.address.clone()).await?;
         replica.frontend.links.distance.note(began.elapsed());
@@ -387,7 +387,7 @@ struct Link {
     budget: Rc<Budget>,
     /// Memory for the large message that is being read.
     large: Option<Share>,
-    _connected: (Connected, Reply<()>),
+    _connected: (Share, Reply<()>),
 }
 
 impl Link {

@@ -21,7 +21,7 @@ use crate::layout::ClusterName;
 use crate::messages::{Cluster, MeasuredWorker, NewReplica, Notice, Order, Tick, reply};
 use crate::node::Node;
 use crate::plugin::{Attached, Modules};
-use crate::process::{Account, Process};
+use crate::process::Process;
 use crate::tls::{self, UnusableCertificate};
 use crate::worker::{self, ClusterConfig, Hosted, Shared, ToHost, Worker, WorkerOrder};
 
@@ -71,7 +71,7 @@ enum Failed {
 impl Tenant {
     /// Creates a tenant without replicas, and so without workers.
     pub(crate) fn new(id: TenantId, process: Process, node: Arc<Node>) -> Self {
-        let memory = Account::of(&process.pools.memory_bytes, id);
+        let memory = Arc::clone(&process.limits.memory_bytes);
         Self {
             modules: Modules::new(Arc::clone(&process.plugin_host), memory),
             shared: Shared::new(id, process, node),

@@ -694,23 +694,6 @@ tests:
               runbook: ops/docs/operate/alerts.md#tenuretenantrestarted
       - {eval_time: 20m, alertname: TenureTenantRestarted}
 
-  - name: TenureTenantCodeBlocked
-    interval: 15s
-    input_series:
-      - {series: 'tenure_tenant_code_blocked{instance="control-1", tenant="red", code="scripts"}', values: '0x4 1x8'}
-      - {series: 'tenure_tenant_code_blocked{instance="control-2", tenant="red", code="scripts"}', values: '0x4 1x8'}
-      - {series: 'tenure_tenant_code_blocked{instance="control-1", tenant="red", code="plugins"}', values: '0x12'}
-    alert_rule_test:
-      - {eval_time: 1m, alertname: TenureTenantCodeBlocked}
-      - eval_time: 2m
-        alertname: TenureTenantCodeBlocked
-        exp_alerts:
-          - exp_labels: {severity: critical, tenant: red, code: scripts}
-            exp_annotations:
-              summary: "The scripts of tenant red are turned off, because data nodes crashed in them."
-              description: "This may be an attack. `tenure tenant update red --scripts on` or `off` ends the alert."
-              runbook: ops/docs/operate/alerts.md#tenuretenantcodeblocked
-
   - name: TenureTenantNearQuota
     interval: 15s
     input_series:

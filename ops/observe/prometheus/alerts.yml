@@ -376,15 +376,6 @@ groups:
           description: "Its clients had to connect again; no acknowledged write is lost. Other tenants noticed nothing."
           runbook: ops/docs/operate/alerts.md#tenuretenantrestarted
 
-      - alert: TenureTenantCodeBlocked
-        expr: max by (tenant, code) (tenure_tenant_code_blocked) > 0
-        labels:
-          severity: critical
-        annotations:
-          summary: "The {{ $labels.code }} of tenant {{ $labels.tenant }} are turned off, because data nodes crashed in them."
-          description: "This may be an attack. `tenure tenant update {{ $labels.tenant }} --{{ $labels.code }} on` or `off` ends the alert."
-          runbook: ops/docs/operate/alerts.md#tenuretenantcodeblocked
-
       - alert: TenureTenantNearQuota
         expr: max by (tenant, quota) (avg_over_time(tenure_tenant_quota_used[5m]) / tenure_tenant_quota) >= 0.8
         for: 5m

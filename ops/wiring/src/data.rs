@@ -188,7 +188,7 @@ fn options(config: &Config, node: NodeId, open_files_max: usize) -> DataNodeOpti
         connections_max: open_files_max
             - (open_files_max / 8).clamp(RESERVED_FILES_MIN.min(open_files_max), RESERVED_FILES_MAX),
         local_ports: local_ports(config.local_ports),
-        clients_memory_bytes_max: usize::try_from(usable_bytes / 8).unwrap_or(usize::MAX),
+        clients_memory_bytes_max: usize::try_from(usable_bytes / 10).unwrap_or(usize::MAX),
         memory_bytes: config.control.memory_bytes,
         memory: Memory {
             allowance_bytes: (config.mischief())

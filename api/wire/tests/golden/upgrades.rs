@@ -25,17 +25,6 @@ pub(super) fn rows() -> Vec<Row> {
             "08 02  40 ac02  4a 06 5b3a3a5d3a31",
         ),
         Row::of(
-            Hello {
-                crashes: vec![tenure_wire::control_v1::Crash {
-                    tenant: 7,
-                    code: "scripts".to_owned(),
-                    at_millis: 9,
-                }],
-                ..Hello::default()
-            },
-            "52 0d  08 07  12 07 73637269707473  18 09",
-        ),
-        Row::of(
             ReplicaReport {
                 stream: 3 << 32 | 42,
                 standing: Standing::Loading.into(),

@@ -10,7 +10,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{IntGaugeVec, Opts, Registry};
 use tenure_admin::{ConditionStatus, HealthState};
 use tenure_control_model::{Cluster, ClusterState, World, largest_shard};
-use tenure_types::{ClusterSpec, QuotaUse, TenantCode};
+use tenure_types::{ClusterSpec, QuotaUse};
 
 use super::gauge_value;
 use crate::show::conditions;
@@ -27,7 +27,7 @@ pub(super) struct Family {
 }
 
 /// `ops/docs/reference/metrics.md` describes the same metrics for operators.
-pub(super) const FAMILIES: [Family; 14] = [
+pub(super) const FAMILIES: [Family; 13] = [
     Family {
         name: "tenure_tenant_info",
         help: "Name and number of a tenant. The value is always 1.",
@@ -35,22 +35,6 @@ pub(super) const FAMILIES: [Family; 14] = [
         fill: |seen, gauges| {
             for tenant in &seen.tenants {
                 add(gauges, &[tenant.name.as_str(), &tenant.number.get().to_string()], 1);
-            }
-        },
-    },
-    Family {
-        name: "tenure_tenant_code_blocked",
-        help: "Whether crashes of data nodes have turned off the scripts or plugins of a tenant: 1 or 0.",
-        labels: &["tenant", "code"],
-        fill: |seen, gauges| {
-            for tenant in &seen.tenants {
-                for code in TenantCode::ALL {
-                    add(
-                        gauges,
-                        &[tenant.name.as_str(), code.name()],
-                        tenant.is_blocked(code).into(),
-                    );
-                }
             }
         },
     },
@@ -335,8 +319,6 @@ tenure_control_ports{pool="data-3",state="resting"} 0
 tenure_control_ports{pool="data-3",state="used"} 0
 tenure_control_problems{health="degraded",part="log",reason="LogNotObserved"} 1
 tenure_control_problems{health="down",part="probes",reason="LogProbeFails"} 0
-tenure_tenant_code_blocked{code="plugins",tenant="demo"} 0
-tenure_tenant_code_blocked{code="scripts",tenant="demo"} 0
 tenure_tenant_info{tenant="demo",tenant_id="1"} 1
 tenure_tenant_quota{quota="clusters_max",tenant="demo"} 100
 tenure_tenant_quota{quota="connections_max",tenant="demo"} 100000

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tenure_admin::{self as api, CreateTenant, UpdateTenant, reason};
 use tenure_control_model::{Change, Event, Expect, Name, Revision, Role, Tenant, TenantKey, Write, quota_use};
 use tenure_control_store::Counter;
-use tenure_types::{Quota, TenantCode, TenantId};
+use tenure_types::{Quota, TenantId};
 use tokio::time::timeout;
 
 use crate::service::{
@@ -77,7 +77,6 @@ async fn create(call: &Call) -> Result<Answer, ApiError> {
         name: formats::name(&name)?,
         number: TenantId::new(call.store().allocate(Counter::Tenant, 1).await?),
         spec: call.service.shared.options.new_tenants,
-        crashes: Vec::new(),
         created_at: call.view.now,
         revision: Revision::FIRST,
     };
@@ -113,19 +112,14 @@ fn update(call: &Call, view: &View) -> Result<Decision, ApiError> {
             ..view.event("tenant-updated", None, message)
         })
     };
-    for (code, is_on) in [
-        (TenantCode::Scripts, requested.scripts),
-        (TenantCode::Plugins, requested.plugins),
+    for (code, setting, requested) in [
+        ("scripts", &mut after.spec.scripts, requested.scripts),
+        ("plugins", &mut after.spec.plugins, requested.plugins),
     ] {
-        let Some(is_on) = is_on else { continue };
-        after.switch(code, is_on);
-        if before.spec.allows(code) != is_on || before.is_blocked(code) {
+        if let Some(is_on) = requested.filter(|is_on| is_on != setting) {
+            *setting = is_on;
             let state = if is_on { "on" } else { "off" };
-            change = change.with(event(format!(
-                "{} of tenant {} were turned {state}",
-                code.name(),
-                after.name
-            )));
+            change = change.with(event(format!("{code} of tenant {} were turned {state}", before.name)));
         }
     }
     for quota in Quota::ALL {

@@ -46,11 +46,6 @@ pub fn tenant(number: u64) -> Tenant {
             plugins: number != 2,
             ..tenure_types::TenantSpec::default()
         },
-        crashes: vec![tenure_control_model::Crash {
-            node: NodeId::new(number),
-            code: tenure_types::TenantCode::Plugins,
-            at: WallTime::from_unix_millis(number),
-        }],
         created_at: at(1_700_000_000_000),
         revision: Revision::FIRST,
     }

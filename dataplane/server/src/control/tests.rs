@@ -517,7 +517,6 @@ async fn a_node_introduces_itself_and_reports_changes_and_regular_signs_of_life(
             memory_bytes: 1 << 30,
             engine_version: ENGINE_VERSION.get().into(),
             metrics: "0.0.0.0:7431".to_owned(),
-            crashes: Vec::new(),
             generation: Some(0),
         };
         let message = Some(up::Message::Hello(expected));

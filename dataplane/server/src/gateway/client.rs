@@ -13,7 +13,6 @@ use socket2::SockRef;
 use tenure_lobby::Closer;
 use tenure_preface::Hello;
 use tenure_tenant::forwarded::{ACCEPTED, Forwarded, Purpose};
-use tenure_tenant::process::Share;
 use tenure_types::{NodeId, StreamId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -26,6 +25,7 @@ use super::origin::Origin;
 use super::route::{Reached, Route};
 use crate::layout::ReplicaLayout;
 use crate::local_ports::NOBODY;
+use crate::pool::{Pool, Share};
 
 /// Maximum time that a client waits for the first answer of a primary. A failover takes a few seconds.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -88,11 +88,12 @@ impl Arrived {
     pub(super) async fn connect(
         self,
         origin: &Arc<Origin>,
+        files: &Arc<Pool>,
         all: &Destinations,
         counters: &Counters,
     ) -> Result<Connected, Refusal> {
         let is_reader = self.addresses.purpose == Purpose::Reader;
-        let files = self.destination.connections.take(FILES);
+        let files = files.take(self.destination.tenant, FILES);
         let reached = match files {
             None => Err(Unreached::OverLimit),
             Some(files) => tokio::select! {

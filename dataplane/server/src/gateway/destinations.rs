@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use tenure_tenant::messages::Observed;
 use tenure_tenant::observe::{Watcher, Watchers};
-use tenure_tenant::process::{Account, Pool, Pools};
 use tenure_types::{NodeId, StreamId, TenantId};
 use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
 use tokio::time::{Instant, sleep};
@@ -32,7 +31,6 @@ const ASK_WITHIN: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct Destinations {
     watcher: Arc<Watcher>,
-    connections: Arc<Pool>,
     table: Mutex<Table>,
     /// Notified when another stream has clients.
     added: Notify,
@@ -76,8 +74,6 @@ pub(super) struct Destination {
     watcher: Arc<Watcher>,
     location: watch::Sender<Location>,
     pub(super) tenant: TenantId,
-    /// Connections of its tenant.
-    pub(super) connections: Account,
     pub(super) writers: Waiting,
     pub(super) readers: Waiting,
     pub(super) rotation: Rotation,
@@ -122,10 +118,9 @@ enum Primary {
 }
 
 impl Destinations {
-    pub(super) fn new(watchers: &Arc<Watchers>, pools: &Pools, is_cut_off: watch::Receiver<bool>) -> Self {
+    pub(super) fn new(watchers: &Arc<Watchers>, is_cut_off: watch::Receiver<bool>) -> Self {
         Self {
             watcher: Watcher::new(watchers),
-            connections: Arc::clone(&pools.connections),
             table: Mutex::default(),
             added: Notify::new(),
             is_cut_off,
@@ -289,7 +284,6 @@ impl Destinations {
                 watcher: Arc::clone(&self.watcher),
                 location: watch::Sender::new(location),
                 tenant,
-                connections: Account::of(&self.connections, tenant),
                 writers: Waiting::default(),
                 readers: Waiting::default(),
                 rotation: Rotation::default(),
@@ -500,43 +494,5 @@ impl Location {
             Primary::Unknown | Primary::None => replicas.first().filter(|_| may_guess).map(|first| first.node),
         };
         primary.map_or_else(Vec::new, |primary| rotation.order(replicas, primary))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tenure_types::GroupId;
-
-    use super::*;
-
-    #[test]
-    fn a_tenant_has_one_share_of_connections_however_many_clusters_it_has() {
-        let pools = Pools::with(1000, 0);
-        let destinations = Destinations::new(&Arc::default(), &pools, watch::channel(false).1);
-        let route = |(port, tenant): (u16, u64)| RouteLayout {
-            tenant: TenantId::new(tenant),
-            port: Some(port),
-            server_name: None,
-            stream: StreamId::new(GroupId::new(1), port.into()),
-            replicas: Vec::new(),
-            any_replica: false,
-            reader_port: None,
-            reader_name: None,
-            sleeps: false,
-        };
-        destinations.replace(
-            GatewayLayout {
-                routes: [(1, 1), (2, 1), (3, 2)].map(route).into(),
-                ..GatewayLayout::default()
-            },
-            None,
-        );
-        let take_all = |port| {
-            let (destination, _) = destinations.find(port, None).unwrap();
-            std::iter::from_fn(|| destination.connections.take(1)).collect::<Vec<_>>()
-        };
-        let taken = [1, 2, 3].map(take_all);
-        assert_eq!(taken.each_ref().map(Vec::len), [800, 0, 160]);
-        assert!(Account::of(&pools.connections, TenantId::new(1)).take(1).is_none());
     }
 }

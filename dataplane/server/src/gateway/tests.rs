@@ -17,6 +17,9 @@ use crate::local_ports::{LocalPorts, PortSettings};
 
 const STREAM: StreamId = StreamId::new(GroupId::new(1), 1);
 
+/// Number of seats in the lobby.
+const SEATS: usize = 100;
+
 /// Gateway with one stable address. The test plays the replicas.
 struct World {
     gateway: Gateway,
@@ -53,7 +56,7 @@ impl World {
                 LocalPorts::new(ports),
             ),
             &watchers,
-            (&Pools::for_tests(), &Lobby::new(Pools::TEST_SEATS)),
+            (&Pool::new(usize::MAX / 8, 0), &Lobby::new(SEATS)),
             is_cut_off.subscribe(),
         );
         tokio::spawn(gateway.observe());
@@ -211,7 +214,7 @@ async fn clients_that_send_nothing_do_not_keep_others_out() {
     let world = World::new().await;
     world.fence_for(1, 0).await;
     let mut silent = Vec::new();
-    for _ in 0..=Pools::TEST_SEATS {
+    for _ in 0..=SEATS {
         silent.push(world.connect().await);
     }
     timeout(HELLO_TIMEOUT / 2, silent[0].expect_end()).await.unwrap();
@@ -235,7 +238,7 @@ async fn a_flood_that_waits_for_a_slow_primary_displaces_only_itself() {
     };
     let (mut client, mut primary) = arrive([127, 0, 0, 2]).await;
     let mut flood = Vec::new();
-    for _ in 0..Pools::TEST_SEATS {
+    for _ in 0..SEATS {
         flood.push(arrive([127, 0, 0, 1]).await);
     }
     let ended = flood[0].1.0.read_u8().await.unwrap_err();

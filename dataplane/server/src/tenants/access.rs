@@ -11,7 +11,6 @@ use socket2::{SockRef, TcpKeepalive};
 use tenure_tenant::ClusterKey;
 use tenure_tenant::forwarded::Header;
 use tenure_tenant::messages::{self, Handshake, Linked, Reply};
-use tenure_tenant::process::Account;
 use tenure_types::StreamId;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
@@ -88,7 +87,7 @@ impl Inbox {
         mut reply: Reply<Result<Linked, String>>,
     ) {
         let connecting = async {
-            let file = Account::of(&self.process.pools.connections, self.tenant).take(1);
+            let file = self.process.files.take(self.tenant, 1);
             let file =
                 file.ok_or_else(|| io::Error::other("the tenant has used up its share of this node's connections"))?;
             let counted = (

@@ -188,7 +188,7 @@ pub(super) fn start(
         excess_bytes_max: if lacks_memory {
             0
         } else {
-            process.memory.allowance_bytes / 2
+            process.memory.allowance_bytes / 5 * 2
         },
         logs: logs.into_iter().map(Into::into).collect(),
     })));

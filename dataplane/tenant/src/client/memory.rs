@@ -35,7 +35,7 @@ impl Clients {
     }
 
     /// Space for a connection's unread replies, in bytes: what other connections leave of [`replies_bytes_max`], and other
-    /// tenants of the node's memory.
+    /// shards of the tenant's memory.
     pub(crate) fn free_output_bytes(&self, client: &Client, all_bytes_max: usize) -> usize {
         let own = client.memory_bytes.get();
         let others = self.memory_bytes().saturating_sub(own);

@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::HANDSHAKE_TIMEOUT;
-use crate::budget::Pools;
+use crate::budget::Limits;
 use crate::client::{End, LOGIN_BYTES_MAX, LOGIN_TIMEOUT};
 use crate::forwarded::{ACCEPTED, Forwarded, PeerKey};
 use crate::layout::{ClusterLayout, PrivateKey, ServerCertificate, limit};
@@ -188,7 +188,7 @@ async fn unfinished_handshakes_yield_to_a_client_at_the_same_address() {
     let mut logged_in = connect(&served, &connector).await;
     logged_in.ask("T.LOGIN", "+OK\r\n").await;
     let mut stalled = Vec::new();
-    for _ in 0..6 * Pools::TEST_SEATS {
+    for _ in 0..6 * Limits::TEST_SEATS {
         let mut peer = served.connect().await;
         peer.send(b"\x16\x03").await;
         stalled.push(peer);
@@ -196,7 +196,7 @@ async fn unfinished_handshakes_yield_to_a_client_at_the_same_address() {
     let mut client = connect(&served, &connector).await;
     client.ask("T.LOGIN", "+OK\r\n").await;
     logged_in.ask("GET a", "$-1\r\n").await;
-    for peer in &mut stalled[..5 * Pools::TEST_SEATS] {
+    for peer in &mut stalled[..5 * Limits::TEST_SEATS] {
         timeout(HANDSHAKE_TIMEOUT / 2, peer.expect_end()).await.unwrap();
     }
 }
@@ -216,7 +216,7 @@ async fn a_flood_never_displaces_another_address_that_comes_through_the_same_nod
     };
     let mut slow = arrive("192.0.2.7:1").await;
     let mut flood = Vec::new();
-    for number in 0..2 * Pools::TEST_SEATS {
+    for number in 0..2 * Limits::TEST_SEATS {
         flood.push(arrive(&format!("[2001:db8::{number:x}]:1")).await);
     }
     flood[0].expect_end().await;

@@ -49,6 +49,8 @@ pub struct Settings {
     pub engine_version: EngineVersion,
     /// Maximum number of connections of a process.
     pub connections_max: usize,
+    /// Number of seats in the lobby of the node. As many connections of a process may linger.
+    pub seats: usize,
     /// Maximum memory for the connections, scripts and plugins of a process.
     pub clients_memory_bytes_max: usize,
 }

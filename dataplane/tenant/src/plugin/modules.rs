@@ -12,7 +12,7 @@ use tenure_plugin_abi::{Compiler, Module};
 use tracing::warn;
 
 use super::Attached;
-use crate::budget::{Account, Share};
+use crate::budget::{Limit, Share};
 use crate::messages::Compiled;
 use crate::process::PluginHostFactory;
 
@@ -22,7 +22,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Modules of a tenant.
 pub(crate) struct Modules {
     factory: PluginHostFactory,
-    memory: Account,
+    memory: Arc<Limit>,
     queue: Mutex<Queue>,
     /// Locked by the thread that compiles.
     cache: Mutex<Cache>,
@@ -47,7 +47,7 @@ struct Cache {
 pub(crate) type Code = Result<(Arc<dyn Module>, Mutex<Share>), String>;
 
 impl Modules {
-    pub(crate) fn new(factory: PluginHostFactory, memory: Account) -> Arc<Self> {
+    pub(crate) fn new(factory: PluginHostFactory, memory: Arc<Limit>) -> Arc<Self> {
         Arc::new(Self {
             factory,
             memory,
@@ -68,7 +68,7 @@ impl Modules {
     /// Compiles the postponed plugins that may succeed now. Must be called at intervals.
     pub(crate) fn resume(self: &Arc<Self>) {
         let queue = &mut *lock(&self.queue);
-        let free_bytes = || self.memory.take(0).map_or(0, |share| share.available());
+        let free_bytes = || self.memory.share().available();
         let is_due = |plugin: &mut Weak<Attached>| plugin.upgrade().is_none_or(|one| one.can_compile(free_bytes()));
         queue.due.extend(queue.postponed.extract_if(.., is_due));
         if queue.has_thread || queue.due.is_empty() {
@@ -125,7 +125,7 @@ impl Modules {
         let code = Arc::new(match catch_unwind(AssertUnwindSafe(|| host.compile(&wasm))) {
             Ok(Ok(module)) => {
                 let bytes = module.memory_bytes();
-                let memory = self.memory.take(bytes).ok_or(Compiled::NoMemory { bytes })?;
+                let memory = self.memory.share().take(bytes).ok_or(Compiled::NoMemory { bytes })?;
                 Ok((module, Mutex::new(memory)))
             }
             Ok(Err(unfit)) => Err(format!("its module cannot be used: {unfit}")),

@@ -12,7 +12,7 @@ use tenure_types::{Clock, Epoch, LeaseLength, NodeId};
 
 use super::renew::renew_now;
 use super::{Replica, ReplicaConfig, ReplicaParts, Services};
-use crate::budget::{Budget, Pools};
+use crate::budget::{Budget, Limits};
 use crate::clocks::Clocks;
 use crate::layout::{ClusterLayout, ShardLayout};
 use crate::node::Node;
@@ -23,7 +23,7 @@ use crate::topology::Topology;
 impl ReplicaParts {
     /// Returns the parts of a replica for the first shard of a cluster.
     pub(crate) fn for_tests(node: NodeId, cluster: ClusterLayout, clock: Arc<dyn Clock>, log: Arc<dyn Log>) -> Self {
-        let budget = Budget::of(&Pools::for_tests(), cluster.tenant, Arc::default());
+        let budget = Budget::of(&Limits::for_tests(), Arc::default());
         let shard = &cluster.shards[0];
         Self {
             config: ReplicaConfig {

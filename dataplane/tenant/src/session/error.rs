@@ -261,7 +261,7 @@ pub(crate) enum Reason {
     Users,
     /// The command loads code into the process.
     Modules,
-    /// The command stops or inspects the process, which other tenants share.
+    /// The command stops or inspects the process, which other clusters of the tenant share.
     Shared,
     /// The command moves keys without the log.
     Keys,

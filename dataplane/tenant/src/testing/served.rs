@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 
 use super::plugins::{Known, host};
 use super::{FaultyLog, PEER_KEY, Peer, compiler, in_time, until};
-use crate::budget::Pools;
+use crate::budget::Limits;
 use crate::client::{Client, ClientIds};
 use crate::clocks::Clocks;
 use crate::connection::{Buffers, Connection};
@@ -156,7 +156,7 @@ async fn loading_from(options: MemoryOptions, cluster: ClusterLayout, tls: Optio
         ids: Arc::new(ClientIds::new()),
         tls: Rc::new(TlsSettings::new(tls)),
         node: Arc::clone(&replica.services.node),
-        closer: Pools::for_tests().closer,
+        closer: Limits::for_tests().closer,
     };
     let port = crate::listener::Port {
         entrance,
@@ -181,7 +181,7 @@ async fn loading_from(options: MemoryOptions, cluster: ClusterLayout, tls: Optio
 pub(crate) fn open_port(entrances: Entrances, stream: StreamId, node: Arc<Node>) -> SocketAddr {
     let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     listener.set_nonblocking(true).unwrap();
-    let (listener, lobby) = (TcpListener::from_std(listener).unwrap(), Lobby::new(Pools::TEST_SEATS));
+    let (listener, lobby) = (TcpListener::from_std(listener).unwrap(), Lobby::new(Limits::TEST_SEATS));
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((mut socket, addresses)) = prepared(listener.accept().await) {
@@ -444,8 +444,8 @@ pub(crate) fn attach(cluster: &ClusterLayout, before: &[Arc<Attached>]) -> Vec<A
     let stored = all.iter().zip(&cluster.plugins).filter(|(_, layout)| layout.is_stored);
     for (plugin, layout) in stored {
         let module = tenure_plugin_abi::Compiler::compile(&*Known::get(), &Known::get().read(layout.sha256).unwrap());
-        let memory = crate::budget::Account::of(&Pools::for_tests().memory_bytes, cluster.tenant).take(0);
-        plugin.set_code(Arc::new(Ok((module.unwrap(), Mutex::new(memory.unwrap())))));
+        let memory = Limits::for_tests().memory_bytes.share();
+        plugin.set_code(Arc::new(Ok((module.unwrap(), Mutex::new(memory)))));
     }
     all
 }
@@ -465,6 +465,7 @@ pub(crate) fn process() -> Process {
             lease: LeaseLength::from_millis(3000).unwrap(),
             reply_deadline: Duration::from_secs(60),
             connections_max: 10_000,
+            seats: Limits::TEST_SEATS,
             clients_memory_bytes_max: 1 << 30,
             engine_version: ENGINE_VERSION,
         },
@@ -473,7 +474,7 @@ pub(crate) fn process() -> Process {
         snapshots: None,
         compiler: compiler(),
         plugin_host: host(Known::get()),
-        pools: Pools::for_tests(),
+        limits: Limits::for_tests(),
         seeds: Seeds::new(1),
         client_ids: Arc::new(ClientIds::new()),
     }

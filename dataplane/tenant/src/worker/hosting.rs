@@ -133,7 +133,7 @@ impl Hosting {
         let replicas = Rc::<Replicas>::default();
         let reporter = Reporter::new(Rc::clone(&replicas), Arc::clone(&shared));
         Self {
-            budget: Budget::of(&shared.process.pools, shared.id, Arc::clone(&shared.quotas)),
+            budget: Budget::of(&shared.process.limits, Arc::clone(&shared.quotas)),
             shared,
             pulse,
             log,
@@ -293,7 +293,7 @@ impl Hosting {
             ids: Arc::clone(&self.shared.process.client_ids),
             tls,
             node: Arc::clone(&self.shared.node),
-            closer: self.shared.process.pools.closer.sibling(),
+            closer: self.shared.process.limits.closer.sibling(),
         };
         // Before the first client can subscribe.
         tokio::task::spawn_local(relay_until(Incumbent::new(replica), address.stop.subscribe()));

@@ -18,10 +18,9 @@ pub struct Arguments {
     #[arg(value_name = "NAME")]
     name: String,
     /// Whether the tenant's clusters run Lua scripts and functions. `off` also stops those that are running. Stored functions are kept.
-    /// Either value clears the crashes that were blamed on them.
     #[arg(long, group = "settings")]
     scripts: Option<Switch>,
-    /// Whether the tenant's clusters run their plugins. They stay attached. Either value clears the crashes that were blamed on them.
+    /// Whether the tenant's clusters run their plugins. They stay attached.
     #[arg(long, group = "settings")]
     plugins: Option<Switch>,
     /// Maximum number of clusters. Each quota may be `unlimited`, and a lower one takes nothing away.

@@ -188,7 +188,6 @@ impl<'a> Adoption<'a> {
             number: TenantId::new(of.tenant),
             name: of.tenant_name.parse().ok()?,
             spec,
-            crashes: Vec::new(),
             created_at: self.recovery.at,
             revision: Revision::FIRST,
         };

@@ -144,9 +144,8 @@ async fn compiled_modules_count_as_memory_of_each_tenant_that_has_them() {
     let modules = ["1.0.0", "2.0.0", "3.0.0", "4.0.0", "5.0.0"].map(|version| (version, wasm("t", version)));
     let with = |name: &str, stream: u32, at: usize| plugged(cluster(name, stream), &[(modules[at].0, &modules[at].1)]);
     let mut wanted = vec![with("a", 1, 0), with("b", 2, 1), with("c", 3, 2), with("d", 4, 3)];
-    // One tenant can have four fifths of this.
     let options = DataNodeOptions {
-        clients_memory_bytes_max: COMPILED_BYTES * 11 / 2,
+        clients_memory_bytes_max: COMPILED_BYTES * 9 / 2,
         ..DataNodeOptions::new(NodeId::new(1), 1)
     };
     let node = plugged_node.world.node_with(options, plugged_node.world.log.clone());

@@ -140,8 +140,9 @@ async fn a_refusal_reaches_a_client_of_the_url_that_is_still_sending() {
         };
         expect_refusal("-ERR Protocol error: invalid bulk length").await;
         let entry = if is_forwarded { &empty } else { &node };
-        let account = tenure_tenant::process::Account::of(&entry.tenants.process.pools.connections, cluster.tenant);
-        let _all = Vec::from_iter(std::iter::from_fn(|| account.take(1)));
+        let _all = Vec::from_iter(std::iter::from_fn(|| {
+            entry.tenants.process.files.take(cluster.tenant, 1)
+        }));
         expect_refusal("-ERR max number of clients reached: the tenant has used its share of this node").await;
         empty.stop().await;
         node.stop().await;
