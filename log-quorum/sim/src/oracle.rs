@@ -139,6 +139,14 @@ impl Oracle {
         lease.from = lease.from.min(from);
     }
 
+    /// Records that the process of `epoch` is gone, and answers no client from now on. Returns whether its wait-out was over.
+    pub fn killed(&self, epoch: Epoch, now: Duration) -> bool {
+        let mut observed = self.lock();
+        let lease = observed.leases.entry(epoch).or_default();
+        lease.until = lease.until.min(now);
+        lease.from <= now
+    }
+
     /// Records that an owner is about to request a trim up to `upto`.
     pub fn trimming(&self, upto: Lsn) {
         let mut observed = self.lock();

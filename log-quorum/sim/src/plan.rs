@@ -63,6 +63,8 @@ pub enum World {
     DistantVoters,
     /// The same, and the clients are as far from all voters.
     DistantClients,
+    /// The processes of the writers are killed and frozen, and their nodes release their epochs, while log nodes die and links fail.
+    FailingTenants,
 }
 
 impl World {
@@ -94,7 +96,7 @@ impl World {
             ],
             Self::PowerCuts => vec![Fault::QuorumPowerCut],
             Self::Overloaded => vec![Fault::Kill],
-            Self::DistantVoters | Self::DistantClients => vec![
+            Self::DistantVoters | Self::DistantClients | Self::FailingTenants => vec![
                 Fault::Kill,
                 Fault::Kill,
                 Fault::PowerCut,
@@ -172,7 +174,8 @@ impl World {
             | Self::FailingDisks
             | Self::Overloaded
             | Self::DistantVoters
-            | Self::DistantClients => 0,
+            | Self::DistantClients
+            | Self::FailingTenants => 0,
             Self::LostDisk | Self::FlippedBit => 1,
             Self::ChangingVoters => 2,
         }

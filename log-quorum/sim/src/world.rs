@@ -270,6 +270,7 @@ async fn write(
         records_per_epoch,
         phase,
         incarnations: 0,
+        has_faults: world == World::FailingTenants,
     };
     writer.run(&oracles).await;
     Ok(())
@@ -346,6 +347,7 @@ impl Total {
             records_per_epoch: 1,
             phase: Phase::default(),
             incarnations: 0,
+            has_faults: false,
         };
         let tail = last.write_once().await;
         let (mut looked_for, mut compared, mut records, mut trimmed) = (usize::MAX, usize::MAX, 0, 0);

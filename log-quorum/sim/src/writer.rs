@@ -11,7 +11,7 @@ use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use tenure_log::{
     Append, AppendVerdict, CallError, Chain, Draft, EngineVersion, Fence, FenceRefused, Fenced, Granted, Log, Record,
-    Renew, Reply, StreamPoint, Trim, TrimRefused, Unsettled, WaitOut,
+    Release, Renew, Reply, StreamPoint, Trim, TrimRefused, Unsettled, WaitOut,
 };
 use tenure_types::{BootTime, Clock, Epoch, Incarnation, LeaseLength, Lsn, NodeId, Owner, WallTime};
 
@@ -37,6 +37,9 @@ const EPOCHS_PER_STREAM: usize = 4;
 /// Maximum number of epochs that a writer renews at the same time, including the newest.
 const RENEWED_EPOCHS_MAX: usize = 3;
 
+/// Times after which a process is killed, or for which it is frozen. Some are shorter than a lease, and some longer.
+const FAULT_MILLIS: [u64; 5] = [0, 1500, 300, 0, 900];
+
 /// Writer of all streams, one at a time.
 pub(crate) struct Writer {
     pub log: Arc<dyn Log>,
@@ -51,6 +54,8 @@ pub(crate) struct Writer {
     pub phase: Phase,
     /// Number of incarnations so far.
     pub incarnations: u64,
+    /// Whether its process is killed in every third epoch, and frozen in another third.
+    pub(crate) has_faults: bool,
 }
 
 /// Epoch of a writer, with its closed and pending records.
@@ -97,6 +102,17 @@ impl Writer {
                 tokio::time::sleep(RETRY_INTERVAL).await;
                 continue;
             };
+            let fault = self.has_faults.then_some(self.incarnations % 3);
+            let time = Duration::from_millis(FAULT_MILLIS[usize::try_from(self.incarnations % 5).expect("small")]);
+            if fault == Some(1) {
+                self.write_until_killed(owned, time).await;
+                continue;
+            }
+            if fault == Some(2) {
+                // Its appends go on without it. Nobody renews, and it takes their answers only after the pause.
+                self.write_for_a_moment(&mut owned).await;
+                tokio::time::sleep(time).await;
+            }
             let renewal = tokio::spawn(self.renew_forever(&owned));
             match self.write(&mut owned).await {
                 Outcome::Settled | Outcome::Fenced | Outcome::Forgotten => {}
@@ -107,6 +123,27 @@ impl Writer {
             }
         }
         renewals.iter().for_each(tokio::task::JoinHandle::abort);
+    }
+
+    /// Renews for this time, and is then killed with appends in flight. Its node releases the epoch if the wait-out was over.
+    async fn write_until_killed(&self, mut owned: OwnedEpoch, time: Duration) {
+        let renewal = tokio::spawn(self.renew_forever(&owned));
+        tokio::time::sleep(time).await;
+        self.write_for_a_moment(&mut owned).await;
+        renewal.abort();
+        let (epoch, incarnation) = (owned.granted.epoch, owned.owner.incarnation);
+        if self.oracle.killed(epoch, self.clock.when(self.clock.boot())) {
+            let stream = self.oracle.stream();
+            tokio::spawn(self.renewing.release(Release {
+                stream,
+                epoch,
+                incarnation,
+            }));
+        }
+    }
+
+    async fn write_for_a_moment(&self, owned: &mut OwnedEpoch) {
+        let _ = tokio::time::timeout(RENEW_INTERVAL, self.write(owned)).await;
     }
 
     /// Renews an epoch forever, even after it has ended. This is the worst case of an owner that receives no answers.

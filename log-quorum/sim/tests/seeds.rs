@@ -121,6 +121,14 @@ fn three_voters_become_five_and_three_again_and_nothing_acknowledged_is_lost() {
 
 /// With fixed timeouts no vote would arrive in time, and the run would never end.
 #[test]
+fn owners_that_are_killed_and_frozen_lose_nothing_acknowledged_and_no_lease_overlaps() {
+    assert_all_rules_hold(
+        Fault::Kill,
+        &["--world", "failing-tenants", "--seeds", "3", "--seconds", "10"],
+    );
+}
+
+#[test]
 fn a_quorum_whose_votes_arrive_late_elects_a_leader_and_commits() {
     assert_slow_world_works("overloaded");
 }
