@@ -1,5 +1,5 @@
 //! Job: one task on one stream, with the memory that is reserved for it.
-//! Guarantees that a job ends: at its deadline, when its order is withdrawn, or when it creates a large shard and the writes of another
+//! Guarantees that a job ends: at its deadline, when its order is withdrawn, or when it imports a large shard and the writes of another
 //! tenant wait for its memory. Leaves to the `scheduler` when it begins.
 
 use std::future::pending;
@@ -84,9 +84,9 @@ impl Job<'_> {
         }
     }
 
-    /// Whether the job is a large import or restore. No client depends on its shard yet, and it can take far longer than a snapshot.
+    /// Whether the job is a large import. No client depends on its shard yet, and it has no checkpoints.
     fn gives_way(&self) -> bool {
-        let is_new = matches!(self.order.origin, Some(Origin::RdbFile(_) | Origin::Moments(_)));
+        let is_new = matches!(self.order.origin, Some(Origin::RdbFile(_)));
         let scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
         is_new && matches!(self.task, Task::Begin | Task::RetryBegin) && self.reserved_bytes > scheduler.spare_bytes()
     }

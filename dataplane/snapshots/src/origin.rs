@@ -1,7 +1,9 @@
 //! Initial data of a stream: other streams at some moment or at their seals, or an RDB file.
 //! Guarantees that the initial data is created completely or not at all. For a moment, it contains
 //! exactly the records that were written up to then; for "now", every acknowledged record. Errors say what is missing.
+//! A job that joins many streams stops between two of them if others wait. The next job continues from its checkpoint.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tenure_log::Description;
@@ -34,6 +36,13 @@ const RESTORE_REPLAY_FACTOR: u32 = 6;
 
 /// Memory that the parser of an import may use beyond the reservation of its shard, in bytes.
 const PARSER_BYTES: u64 = 16 << 20;
+
+/// Joined data of the first sources of an origin, in a file without a manifest. Jobs are correct without it.
+#[derive(Debug)]
+pub(crate) struct Checkpoint {
+    sources: Vec<Source>,
+    file: Snapshot,
+}
 
 /// Reason why the initial data cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -196,8 +205,14 @@ impl StreamContents {
 }
 
 impl Rounds {
-    /// Creates the snapshot with the initial data, unless the stream has a snapshot already.
-    pub(crate) async fn begin(&self, parser: &mut Parser, order: &Order, origin: &Origin) -> Result<(), OriginError> {
+    /// Creates the snapshot with the initial data, unless the stream has a snapshot already. May only advance the checkpoint instead.
+    pub(crate) async fn begin(
+        &self,
+        parser: &mut Parser,
+        order: &Order,
+        origin: &Origin,
+        checkpoint: &mut Option<Checkpoint>,
+    ) -> Result<(), OriginError> {
         let stream = order.stream;
         let contents = self.store.contents(stream).await?;
         contents.check_own(order)?;
@@ -210,15 +225,15 @@ impl Rounds {
         self.store.objects.remove(unreadable.collect()).await?;
 
         let mut begun_at = self.clock.wall();
-        let data = match origin {
-            Origin::Moments(sources) => self.joined(parser, sources, order, false).await?,
+        let (data, only) = match origin {
+            Origin::Moments(sources) => self.joined(parser, sources, order, false, checkpoint.as_ref()).await?,
             Origin::Parents(sources) => {
-                let data = self.joined(parser, sources, order, true).await?;
+                let (data, only) = self.joined(parser, sources, order, true, checkpoint.as_ref()).await?;
                 // The child has served since the last seal, so later moments are in its own stream.
                 begun_at = data.written_at;
-                data
+                (data, only)
             }
-            Origin::RdbFile(file) => self.import(parser, file, order, begun_at).await?,
+            Origin::RdbFile(file) => (self.import(parser, file, order, begun_at).await?, None),
             Origin::Unknown => return Err(OriginError::Unknown),
         };
         let draft = Draft {
@@ -233,7 +248,27 @@ impl Rounds {
             begins_with_data: true,
         };
         let (name, unique) = (SnapshotName::ORIGIN, self.unique());
-        match self.store.put(draft, data, name, unique, parser).await {
+        let next = match only {
+            Some(sources) => {
+                let name = SnapshotName { unique, ..name };
+                let manifest = self.store.put_file(draft, data, name, parser).await?;
+                let file = Snapshot { name, manifest };
+                Some(Checkpoint { sources, file })
+            }
+            None => {
+                self.put_initial(draft, data, unique, parser).await?;
+                None
+            }
+        };
+        if let Some(old) = std::mem::replace(checkpoint, next) {
+            self.store.remove_file(old.file.manifest.file.as_str().into()).await;
+        }
+        Ok(())
+    }
+
+    async fn put_initial(&self, draft: Draft, data: Data, unique: u64, parser: &mut Parser) -> Result<(), OriginError> {
+        let stream = draft.stream;
+        match self.store.put(draft, data, SnapshotName::ORIGIN, unique, parser).await {
             Ok(manifest) => {
                 info!(%stream, keys = manifest.keys, bytes = manifest.bytes, "created the initial snapshot")
             }
@@ -245,16 +280,27 @@ impl Rounds {
     }
 
     /// Returns the data that a shard gets from other streams. Replays all slots of each, and then drops the others: unlike a data node, it
-    /// must also cope with records that combine keys of several slots.
+    /// must also cope with records that combine keys of several slots. If it stops early, it also returns the sources that it has joined.
     async fn joined(
         &self,
         parser: &mut Parser,
         sources: &[Source],
         order: &Order,
         are_parents: bool,
-    ) -> Result<Data, OriginError> {
-        let mut joined = Data::EMPTY;
-        for (moment, slots) in sources {
+        checkpoint: Option<&Checkpoint>,
+    ) -> Result<(Data, Option<Vec<Source>>), OriginError> {
+        let (mut joined, mut first, began) = (Data::EMPTY, 0, self.clock.boot());
+        if let Some(checkpoint) = checkpoint.filter(|checkpoint| sources.starts_with(&checkpoint.sources))
+            && let Some(data) = self.load(parser, &checkpoint.file).await?
+        {
+            parser.join([order.slots.clone(), order.slots.clone()]).await?;
+            (joined, first) = (data, checkpoint.sources.len());
+        }
+        let deadline = self.deadline(self.clock.boot().elapsed_since(began), 1);
+        for (index, (moment, slots)) in sources.iter().enumerate().skip(first) {
+            if index > first && self.clock.boot() >= deadline.at && self.is_awaited.load(Relaxed) {
+                return Ok((joined, Some(sources[..index].to_vec())));
+            }
             let (data, is_sealed) = self.moment(parser, *moment).await?;
             joined.engine_version = joined.engine_version.max(data.engine_version);
             joined.written_at = joined.written_at.max(data.written_at);
@@ -271,7 +317,7 @@ impl Rounds {
                 return Err(OriginError::Larger { bytes });
             }
         }
-        Ok(joined)
+        Ok((joined, None))
     }
 
     /// Gives the parser the data of a stream at some moment. Returns its description, and whether it is sealed.

@@ -17,7 +17,7 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -140,6 +140,8 @@ pub(crate) struct Rounds {
     /// Number of unique names that this process has used.
     pub(crate) named: Arc<AtomicU64>,
     pub(crate) accepted: Arc<AcceptedStore>,
+    /// Whether a tenant has work that can't begin.
+    pub(crate) is_awaited: Arc<AtomicBool>,
 }
 
 /// State of a stream that a round leaves for the next one. Rounds are correct without it.

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -140,6 +141,7 @@ impl Snapshotter {
             process: options.process,
             named: Arc::default(),
             accepted: Arc::default(),
+            is_awaited: Arc::default(),
         };
         Self {
             outage: Outage::new(rounds.clock.boot()),
@@ -369,7 +371,10 @@ impl Snapshotter {
         let (stream, rounds) = (order.stream, &self.rounds);
         match (task, &order.origin) {
             (Task::Begin | Task::RetryBegin, Some(origin)) => {
-                rounds.begin(parser, order, origin).await?;
+                let mut checkpoint = self.with(stream, |state| state.checkpoint.take());
+                let begun = rounds.begin(parser, order, origin, &mut checkpoint).await;
+                self.with(stream, |state| state.checkpoint = checkpoint);
+                begun?;
                 self.check_store().await
             }
             (Task::Begin | Task::RetryBegin, None) => Ok(()),
@@ -519,7 +524,7 @@ impl Snapshotter {
         let (mut focus, mut streams) = (self.focus(), self.lock());
         let (boot, now) = (self.rounds.clock.boot(), self.rounds.clock.wall());
         let is_current = std::ptr::eq(orders, &raw const *focus.orders);
-        let (mut quiet, mut short) = (Vec::new(), Vec::new());
+        let (mut quiet, mut waiting) = (Vec::new(), Vec::new());
         let due = in_focus.into_iter().filter_map(|order| {
             let state = streams.get(&order.stream).filter(|state| !state.is_paused(boot))?;
             let Some(task) = self.due(order, state, boot, now) else {
@@ -528,7 +533,7 @@ impl Snapshotter {
             };
             let appended_bytes = state.description.map_or(0, |known| known.appended_bytes);
             let contents = |stream| streams.get(&stream)?.contents.as_ref();
-            short.extend(state.short_of_room.then_some(order.tenant));
+            waiting.push((order.tenant, state.short_of_room));
             Some(Due {
                 tenant: order.tenant,
                 stream: order.stream,
@@ -538,7 +543,9 @@ impl Snapshotter {
             })
         });
         let next = self.scheduler().begin(due);
-        if next.is_none() && short.iter().any(|tenant| !self.scheduler().is_running(*tenant)) {
+        waiting.retain(|(tenant, _)| !self.scheduler().is_running(*tenant));
+        self.rounds.is_awaited.store(!waiting.is_empty(), Relaxed);
+        if next.is_none() && waiting.iter().any(|(_, is_short)| *is_short) {
             self.starving.notify_waiters();
         }
         for order in quiet {

@@ -11,6 +11,7 @@ use tenure_wire::control_v1 as wire;
 
 use crate::archive::covered_from;
 use crate::failure::{Failure, Retry};
+use crate::origin::Checkpoint;
 use crate::round::Progress;
 use crate::store::StreamContents;
 
@@ -51,6 +52,8 @@ pub(crate) struct StreamState {
     described_at: Option<WallTime>,
     /// State that the previous round of this process left.
     pub(crate) progress: Progress,
+    /// Part of the initial data that the previous job has left.
+    pub(crate) checkpoint: Option<Checkpoint>,
     /// Number of losses of the log for which this process has set the affected files aside.
     pub(crate) losses: u64,
     /// Time when work on the stream last began.

@@ -62,19 +62,11 @@ impl Store {
         unique: u64,
         parser: &mut Parser,
     ) -> Result<Manifest, PutError> {
-        let file = SnapshotName { unique, ..name }.rdb_file(draft.stream);
         // 1. Write the file. 2. Read it back from the store and load it. 3. Write the manifest.
         // A crash before step 3 leaves a file that does not count as a snapshot. It is removed after some time.
-        let manifest = match self.put_file(draft, data, &file, parser).await {
-            Ok(manifest) => manifest,
-            Err(error) => {
-                // The file may be as large as the shard, and each retry would leave another one.
-                if let Err(error) = self.objects.remove(vec![file]).await {
-                    debug!(%error, "the file of a failed snapshot could not be removed");
-                }
-                return Err(error);
-            }
-        };
+        let manifest = self
+            .put_file(draft, data, SnapshotName { unique, ..name }, parser)
+            .await?;
         // From here on, the manifest may exist even if the store reports an error, so the file must be kept.
         let text = Bytes::from(manifest.encode()?);
         self.objects.create(&name.manifest(manifest.stream), text).await?;
@@ -84,8 +76,37 @@ impl Store {
         }
     }
 
-    /// Writes and verifies the RDB file. Returns the manifest for it.
-    async fn put_file(&self, draft: Draft, data: Data, file: &Path, parser: &mut Parser) -> Result<Manifest, PutError> {
+    /// Writes and verifies the RDB file. Returns the manifest for it, without which it is no snapshot.
+    pub(crate) async fn put_file(
+        &self,
+        draft: Draft,
+        data: Data,
+        name: SnapshotName,
+        parser: &mut Parser,
+    ) -> Result<Manifest, PutError> {
+        let file = name.rdb_file(draft.stream);
+        let written = self.write_and_load(draft, data, &file, parser).await;
+        if written.is_err() {
+            // The file may be as large as the shard, and each retry would leave another one.
+            self.remove_file(file).await;
+        }
+        written
+    }
+
+    /// Removes an RDB file that has no manifest. If that fails, it is removed after some time.
+    pub(crate) async fn remove_file(&self, file: Path) {
+        if let Err(error) = self.objects.remove(vec![file]).await {
+            debug!(%error, "a file without a manifest could not be removed");
+        }
+    }
+
+    async fn write_and_load(
+        &self,
+        draft: Draft,
+        data: Data,
+        file: &Path,
+        parser: &mut Parser,
+    ) -> Result<Manifest, PutError> {
         let (written_at, engine_version) = (data.written_at, data.engine_version);
         let (sum, written) = self.write(&draft, parser, file).await?;
         let manifest = Manifest {

@@ -5,12 +5,14 @@ use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tenure_engine::{Effect, Image};
+use tenure_log::{Delete, Log};
 use tenure_types::{Clock, GroupId, StreamId};
 use tenure_wire::control_v1 as wire;
 
 use super::STREAM;
 use super::origins::beginning;
-use super::world::{World, Writer, on_thread, order_of};
+use super::world::{OPTIONS, World, Writer, on_thread, order_of};
 use crate::StartParser;
 use crate::job::{Ended, Job};
 use crate::objects::PIECE_BYTES;
@@ -230,6 +232,66 @@ async fn a_large_import_gives_way_to_a_shard_that_fills_the_log() {
     assert!(failure.contains("a running cluster needed the memory"), "{failure}");
     assert!(world.snapshotter.pass().await);
     assert!(!world.reported(OTHER).snapshots.is_empty());
+}
+
+#[tokio::test]
+async fn a_job_that_joins_many_shards_lets_a_waiting_tenant_go_first_and_continues_where_it_was() {
+    let (go, gate) = std::sync::mpsc::channel();
+    let (start, started) = parsers(move |socket| drop((gate.recv(), crate::serve_job(socket, 1))));
+    let world = World::new(1).with_options(|options| options.replay_time_min = Duration::ZERO);
+    let (world, mut expected, mut moments) = (world.with_parsers(start, None), Image::new(OPTIONS), Vec::new());
+    for (number, key) in [(11, b"a"), (12, b"b"), (13, b"c")] {
+        let stream = StreamId::new(GroupId::new(0), number);
+        Writer::of(&world, stream, true)
+            .await
+            .write(&[Effect::set(key, b"1")])
+            .await;
+        expected.write_all([Effect::set(key, b"1")].into_iter()).unwrap();
+        moments.push(wire::Moment {
+            stream: stream.to_bits(),
+            at_millis: world.clock.wall().as_unix_millis(),
+            ..wire::Moment::default()
+        });
+    }
+    let are_parents = false;
+    let (_, fork) = beginning(
+        STREAM.number(),
+        wire::origin::Origin::Moments(wire::Moments { moments, are_parents }),
+    );
+    world.order(std::slice::from_ref(&fork));
+    world.accept_store().await;
+    let meanwhile = async {
+        until_first_is_alive(&started, true).await;
+        Writer::of(&world, OTHER, false).await.write_some(3).await;
+        world.snapshotter.with(OTHER, |state| state.needed_bytes = u64::MAX);
+        world
+            .carry_out(&[
+                fork,
+                wire::StreamOrder {
+                    tenant: 2,
+                    ..order_of(OTHER)
+                },
+            ])
+            .await;
+        world.clock.advance(Duration::from_secs(1));
+        go.send(()).unwrap();
+    };
+    tokio::join!(world.snapshotter.pass(), meanwhile);
+    assert!(world.snapshotter.pass().await);
+    assert!(world.reported(STREAM).snapshots.is_empty() && !world.reported(OTHER).snapshots.is_empty());
+
+    // Only the checkpoint has the first key now.
+    world
+        .log
+        .delete(Delete {
+            stream: StreamId::new(GroupId::new(0), 11),
+        })
+        .await
+        .unwrap();
+    world.settle().await;
+    let begun = world.clean.newest(STREAM, OPTIONS).await.unwrap().unwrap();
+    assert_eq!(begun.image.digest(), expected.digest());
+    assert!(world.clean.contents(STREAM).await.unwrap().orphans.is_empty());
 }
 
 #[tokio::test]
