@@ -74,6 +74,11 @@ impl Entrances {
         lock(&self.0).contains_key(&stream)
     }
 
+    /// Returns the tenant of a replica.
+    pub(crate) fn tenant_of(&self, stream: StreamId) -> Option<TenantId> {
+        lock(&self.0).get(&stream).map(|(_, needed)| needed.tenant)
+    }
+
     /// Offers a client to a replica. Returns `None` if it is refused.
     pub(crate) async fn offer(&self, offer: Offer) -> Option<Accepted> {
         let (mut state, needed) = lock(&self.0).get(&offer.stream)?.clone();
@@ -98,7 +103,7 @@ impl Entrances {
             let mut probation = None;
             if !tenants.runs(needed.tenant) {
                 tokio::select! {
-                    admitted = tenants.services.strangers.admit(source) => probation = Some(admitted?),
+                    admitted = tenants.services.strangers.admit(source, needed.tenant) => probation = Some(admitted?),
                     changed = state.changed() => { changed.ok()?; continue }
                 }
             }

@@ -48,7 +48,7 @@ use self::client::{Arrived, GRACE};
 use self::destinations::Destinations;
 pub(crate) use self::origin::Origin;
 use crate::layout::{GatewayLayout, ReplicaLayout};
-use crate::pool::Pool;
+use crate::sockets::Sockets;
 use crate::task::Task;
 
 /// Timeout of the first bytes of a client.
@@ -75,7 +75,7 @@ struct Forwarding {
     /// Held by each client that isn't connected with a primary yet.
     arriving: Arc<()>,
     destinations: Destinations,
-    files: Arc<Pool>,
+    sockets: Arc<Sockets>,
     /// Seats clients until a primary has taken them. That replica seats them again, until their login.
     lobby: Lobby,
     closer: Closer,
@@ -99,14 +99,14 @@ impl Gateway {
         runtime: Handle,
         origin: Origin,
         watchers: &Arc<Watchers>,
-        (files, lobby): (&Arc<Pool>, &Lobby),
+        (sockets, lobby): (&Arc<Sockets>, &Lobby),
         is_cut_off: watch::Receiver<bool>,
     ) -> Self {
         let forwarding = Forwarding {
             origin: Arc::new(origin),
             arriving: Arc::default(),
             destinations: Destinations::new(watchers, is_cut_off),
-            files: Arc::clone(files),
+            sockets: Arc::clone(sockets),
             lobby: lobby.clone(),
             closer: Closer::new(lobby.capacity()),
             load_balancers: watch::Sender::default(),
@@ -334,7 +334,7 @@ impl Forwarding {
                 self.lobby.reseat(&seat, source, stream.to_bits());
                 let connected = Box::pin(seat.unless_evicted(arrived.connect(
                     &self.origin,
-                    &self.files,
+                    &self.sockets,
                     &self.destinations,
                     &self.counters,
                 )))

@@ -15,6 +15,7 @@
 //! metrics, probe, gateway, entrances       # the ports
 //! tenants                                  # all orders and notices
 //! reports, room, plugins, user_changes     # services for tenants
+//! sockets                                  # buffers of tenants' sockets
 //! process, resolver, local_ports, pool, layout, task, generated
 //! ```
 
@@ -33,6 +34,7 @@ mod process;
 mod reports;
 mod resolver;
 mod room;
+mod sockets;
 mod task;
 mod tenants;
 mod user_changes;
@@ -46,7 +48,7 @@ pub use local_ports::PortSettings;
 pub use metrics::Measurer;
 pub use node::{DataNode, DataNodeOptions, LogFactory, LogFactoryError, StartError};
 pub use plugins::{ModuleReader, PluginReport};
-pub use process::{Bounds, Child, InProcess, Launcher, Memory, Program, ServeSnapshot, Usage};
+pub use process::{Bounds, Child, InProcess, Launcher, Memory, Program, ServeSnapshot, SocketMemory, Usage};
 pub use tenure_ownership::Standing;
 pub use tenure_tenant::messages::{Loading, LogLine, PluginStats, Refused, ReplicaReport};
 pub use tenure_tenant::{Parts, VOCABULARY, waits};

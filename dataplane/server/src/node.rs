@@ -47,6 +47,7 @@ use crate::pool::Pool;
 use crate::probe::{Path, Probes};
 use crate::process::{Launcher, Memory, Process, ServeSnapshot};
 use crate::reports::Reports;
+use crate::sockets::Sockets;
 use crate::task::Task;
 use crate::tenants::{Services, Tenants};
 
@@ -60,11 +61,8 @@ pub type LogFactoryError = Box<dyn std::error::Error + Send + Sync>;
 /// Timeout for tenants when the node stops. Longer than a shard waits for its verdicts and for the answer to its release.
 const STOP_TIMEOUT: Duration = Duration::from_secs(11);
 
-/// Timeout for the removal of a replica whose stream is needed by another one. Longer than a removal may take.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(11);
-
-/// Number of connections that each tenant can always have.
-const CONNECTIONS_GUARANTEED: usize = 16;
+/// Number of files for connections that each tenant can always have.
+const CONNECTIONS_GUARANTEED: usize = 32;
 
 /// Memory of a connection that has not logged in, in bytes: what it may send and receive, and the buffers of TLS.
 const SEAT_BYTES: usize = 128 << 10;
@@ -89,7 +87,7 @@ pub struct DataNodeOptions {
     pub listen: IpAddr,
     /// Availability zone of the node. Reported by INFO, for clients that read in their own zone. Default none. Since 0.1.
     pub zone: Arc<str>,
-    /// Maximum number of connections that the node forwards, and of those of each tenant. Each needs a file descriptor. Default 10,000.
+    /// Number of files that the node has for connections. One to a replica here takes one of them, and one that is forwarded four. Default 10,000.
     pub connections_max: usize,
     /// Ports for connections to other nodes. Default: those of Linux.
     pub local_ports: PortSettings,
@@ -159,11 +157,12 @@ pub struct DataNode {
     pub(crate) plugin_service: Arc<PluginService>,
     /// Closed after a stop, when the processes of all tenants have ended.
     tenants_alive: mpsc::Receiver<Infallible>,
+    /// Time from the start of a removal for which a new replica of the same stream holds up other changes.
     removal_timeout: Duration,
     gateway: Arc<Gateway>,
     probes: Probes,
     /// Dropped after the tenants, which need the log until they have ended.
-    _services: [Service; 6],
+    _services: [Service; 7],
 }
 
 impl fmt::Debug for DataNode {
@@ -215,13 +214,17 @@ impl DataNode {
             for_children: for_children.runtime().clone(),
             for_watch: for_watch.runtime().clone(),
             for_signing: for_signing.runtime().clone(),
-            files: Pool::new(connections_max, CONNECTIONS_GUARANTEED),
             local_ports: LocalPorts::new(options.local_ports),
             lobby: Lobby::new(seats),
             seeds: Seeds::new(options.seed),
         };
         let (runtime, (alive, tenants_alive)) = (for_clients.runtime().clone(), mpsc::channel(1));
-        let tenants = Tenants::new(process, Services::new(runtime.clone(), options.memory_bytes), alive);
+        let sockets = Sockets::new(Pool::new(connections_max, CONNECTIONS_GUARANTEED));
+        let tenants = Tenants::new(
+            process,
+            Services::new(runtime.clone(), options.memory_bytes, sockets),
+            alive,
+        );
         tenants.change_platform(|platform| platform.durable_copies = options.durable_copies);
         let every = tenants.process.tick_interval();
         for_leases.run(&tenants, |tenants| async move { tenants.renew_all().await });
@@ -230,6 +233,10 @@ impl DataNode {
             observe_all(log, watchers, move || tenants.process.clock.boot(), every)
         });
         for_watch.run(&tenants, |tenants| async move { tenants.watch().await });
+        let for_sockets = Service::start("sockets")?;
+        for_sockets.run(&tenants, |tenants| async move {
+            tenants.services.sockets.run(&*tenants.process.launcher).await
+        });
         let (entrances, id) = (Entrances::default(), ForwarderId(options.seed));
         let gateway = Arc::new(Gateway::new(
             runtime,
@@ -242,7 +249,7 @@ impl DataNode {
                 Arc::clone(&tenants.process.local_ports),
             ),
             &tenants.services.watchers,
-            (&tenants.process.files, &tenants.process.lobby),
+            (&tenants.services.sockets, &tenants.process.lobby),
             tenants.users_lease.losses(),
         ));
         for_clients.run(&gateway, |gateway| gateway.observe());
@@ -259,10 +266,18 @@ impl DataNode {
             plugins: watch::Sender::default(),
             plugin_service: Arc::default(),
             tenants_alive,
-            removal_timeout: REMOVAL_TIMEOUT,
+            removal_timeout: apply::CONFIRM_TIMEOUT,
             gateway,
             probes: Probes::default(),
-            _services: [for_data, for_leases, for_clients, for_children, for_watch, for_signing],
+            _services: [
+                for_data,
+                for_leases,
+                for_clients,
+                for_children,
+                for_watch,
+                for_signing,
+                for_sockets,
+            ],
         })
     }
 
@@ -322,7 +337,13 @@ impl DataNode {
         let report = move || Some(reported(&plugins.borrow(), &*tenants.upgrade()?));
         metrics::register_plugins(registry, move || report().unwrap_or_default())?;
         metrics::register_gateway(registry, Arc::clone(self.gateway.counters()))?;
-        metrics::register_lobby(registry, self.tenants.process.lobby.clone())?;
+        metrics::register_lobby(
+            registry,
+            (
+                self.tenants.process.lobby.clone(),
+                Arc::clone(&self.tenants.services.sockets),
+            ),
+        )?;
         metrics::register_compilers(registry, Arc::clone(&self.tenants.services))?;
         let hosted = Arc::downgrade(&self.hosted);
         let dormant = Arc::new(move || dormant::list(hosted.clone()).boxed());

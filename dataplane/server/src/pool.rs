@@ -68,6 +68,19 @@ impl Pool {
     }
 }
 
+impl Share {
+    pub(crate) const fn tenant(&self) -> TenantId {
+        self.tenant
+    }
+
+    /// Moves a part of the amount to a new share.
+    pub(crate) fn split(&mut self, amount: usize) -> Self {
+        let (pool, tenant, amount) = (Arc::clone(&self.pool), self.tenant, amount.min(self.amount));
+        self.amount -= amount;
+        Self { pool, tenant, amount }
+    }
+}
+
 impl Drop for Share {
     fn drop(&mut self) {
         let mut taken = self.pool.lock();

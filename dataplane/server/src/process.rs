@@ -1,5 +1,6 @@
 //! Process of a node: its settings, its resources, and its ways to the log, the object store and child processes.
 
+use std::collections::HashMap;
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::process::ExitStatus;
@@ -18,7 +19,6 @@ use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 use crate::local_ports::LocalPorts;
-use crate::pool::Pool;
 
 /// Maximum interval between looks at a child that was killed.
 const END_INTERVAL_MAX: Duration = Duration::from_millis(20);
@@ -33,6 +33,25 @@ pub trait Launcher: Send + Sync {
     fn available_bytes(&self) -> u64 {
         u64::MAX
     }
+
+    /// Returns the memory of all TCP sockets of the machine.
+    fn socket_memory(&self) -> SocketMemory {
+        SocketMemory::default()
+    }
+
+    /// Returns the bytes that wait in each TCP socket, in both directions, by its inode. Blocks for some microseconds for each socket.
+    fn queued_bytes(&self) -> HashMap<u64, u64> {
+        HashMap::new()
+    }
+}
+
+/// Memory of all TCP sockets of a machine.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct SocketMemory {
+    /// Memory that they hold.
+    pub used_bytes: u64,
+    /// Threshold above which the kernel lets large buffers grow no further: the second value of `net.ipv4.tcp_mem`.
+    pub pressure_bytes: u64,
 }
 
 /// Program of a child process.
@@ -144,8 +163,6 @@ pub(crate) struct Process {
     pub(crate) for_watch: Handle,
     /// Threads that sign handshakes.
     pub(crate) for_signing: Handle,
-    /// Files for the connections of tenants.
-    pub(crate) files: Arc<Pool>,
     pub(crate) local_ports: Arc<LocalPorts>,
     /// Connections that have not logged in, on all ports and in all processes, by source address.
     pub(crate) lobby: Lobby,

@@ -102,7 +102,7 @@ struct Arrival {
     /// Verified certificate of the client.
     certificate: Option<CertificateDer<'static>>,
     seat: Seat,
-    /// Held for the gateway of this node, if the socket comes from there.
+    /// Held for the node, which has a handle of the socket until this is dropped.
     is_open: Option<Reply<()>>,
 }
 
@@ -305,6 +305,9 @@ impl Listener {
             is_open: None,
         };
         self.admit(&offer, &mut arrival, heartbeats)?;
+        if offer.addresses.purpose == Purpose::OverLimit {
+            arrival.endpoint = Err(over_limit());
+        }
         let handed = offered.accept().await?;
         let (stream, mut seat) = (TcpStream::from_std(handed.socket.take()?).ok()?, handed.seat);
         let of_node =
@@ -330,9 +333,7 @@ impl Listener {
             Purpose::Reader => Ok(replica.accept_reader().then_some(Endpoint::Reader)?),
             Purpose::Primary => Ok(replica.accept_forwarded().then_some(Endpoint::Primary)?),
             Purpose::Refusal => Err(replica.status().not_served().to_string()),
-            Purpose::OverLimit => Err(format!(
-                "{TOO_MANY_CLIENTS}: the tenant has used its share of this node"
-            )),
+            Purpose::OverLimit => Err(over_limit()),
         };
         arrival.forwarder_id = Some(header.forwarder);
         if let Some(node) = offer.sender {
@@ -415,6 +416,10 @@ impl Listener {
             }
         }
     }
+}
+
+fn over_limit() -> String {
+    format!("{TOO_MANY_CLIENTS}: the tenant has used its share of this node")
 }
 
 /// A panic only ends its own connection, but it is a defect.

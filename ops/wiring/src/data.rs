@@ -12,6 +12,7 @@ mod mischief;
 mod output;
 pub(super) mod script_compiler;
 mod surroundings;
+mod tcp;
 pub(super) mod tenant_process;
 
 use std::future;

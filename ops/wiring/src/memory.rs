@@ -26,7 +26,8 @@ pub(crate) fn available_bytes(limit: Option<&Limit>) -> u64 {
     known.into_iter().flatten().min().unwrap_or(u64::MAX)
 }
 
-fn machine_bytes() -> u64 {
+/// Returns the memory of the machine, in bytes.
+pub(crate) fn machine_bytes() -> u64 {
     let machine = rustix::system::sysinfo();
     machine.totalram.saturating_mul(u64::from(machine.mem_unit))
 }

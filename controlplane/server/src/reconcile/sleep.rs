@@ -10,7 +10,7 @@ use crate::moves::{Planner, Target};
 use crate::text::data_node;
 use crate::view::View;
 
-/// Maximum number of replicas per node that one pass tries to place.
+/// Maximum number of replicas of a tenant on a node that one pass tries to place.
 const TRIED_MAX: usize = 8;
 
 /// Plans a move off a node whose awake replicas exceed its memory.
@@ -59,10 +59,25 @@ fn plan_move(view: &View, node: &Node, replicas: &[&Replica]) -> Option<Change> 
     let awake = awake.filter(|_| refused.is_empty());
     let inventory = Inventory::counting(view, |node| view.is_alive(node.id), |shard| needed_bytes(view, shard));
     let mut planner = Planner::with(view, inventory);
-    let mut candidates = waiting.chain(awake).take(TRIED_MAX);
+    let mut candidates = in_turns(view, waiting.chain(awake));
     let planned = candidates.find_map(|shard| planner.place(shard, node.id, Target::Anywhere).ok())?;
     let writes = planned.begin(view, &format!("{} had no memory to wake it", data_node(node.id)));
     Some(Change { writes: writes.into() })
+}
+
+/// Returns the first shard of each tenant, then the second, and so on. Those that fit nowhere thus hold up no other tenant.
+fn in_turns<'v>(view: &View, shards: impl Iterator<Item = &'v Shard>) -> impl Iterator<Item = &'v Shard> {
+    let (mut turns, mut counts) = ([const { Vec::new() }; TRIED_MAX], BTreeMap::new());
+    for shard in shards {
+        let count = counts
+            .entry(view.cluster(shard.cluster).map(|cluster| cluster.tenant))
+            .or_insert(0);
+        if let Some(turn) = turns.get_mut(*count) {
+            turn.push(shard);
+        }
+        *count += 1;
+    }
+    turns.into_iter().flatten()
 }
 
 /// Returns the memory that each replica of a shard needs now, in bytes.
@@ -76,7 +91,7 @@ fn needed_bytes(view: &View, shard: &Shard) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use tenure_control_model::{World, Write};
+    use tenure_control_model::{ClusterId, TenantKey, World, Write};
 
     use super::*;
     use crate::Options;
@@ -112,5 +127,21 @@ mod tests {
         assert_eq!(moved(&world), [(world.shards[1].id, 3)]);
         world.nodes[2].memory_bytes = 3 << 20;
         assert_eq!(moved(&world), [], "no node has room");
+    }
+
+    #[test]
+    fn the_replicas_of_one_tenant_keep_no_other_from_its_turn() {
+        let (mut world, observed) = asleep();
+        let (mut cluster, of_red) = (world.clusters[0].clone(), world.shards[0].clone());
+        (cluster.id, cluster.tenant) = (ClusterId::new(2), TenantKey::new(2));
+        let of_blue = Shard {
+            cluster: cluster.id,
+            ..of_red.clone()
+        };
+        world.clusters.push(cluster);
+        let view = View::of(&world, &observed, &Options::default());
+        let tried = in_turns(&view, std::iter::repeat_n(&of_red, 100).chain([&of_blue]));
+        let tried = Vec::from_iter(tried.map(|shard| shard.cluster == of_blue.cluster));
+        assert_eq!((tried.len(), tried[1]), (TRIED_MAX + 1, true));
     }
 }

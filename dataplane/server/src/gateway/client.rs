@@ -25,7 +25,7 @@ use super::origin::Origin;
 use super::route::{Reached, Route};
 use crate::layout::ReplicaLayout;
 use crate::local_ports::NOBODY;
-use crate::pool::{Pool, Share};
+use crate::sockets::Sockets;
 
 /// Maximum time that a client waits for the first answer of a primary. A failover takes a few seconds.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,8 +46,8 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time that a connection gets for outstanding replies when it has to end. The old primary may be dead without having closed it.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
 
-/// Number of file descriptors of a forwarded connection.
-const FILES: usize = 2;
+/// Number of file descriptors of a forwarded connection: two sockets, each with a handle for the watch on its buffers.
+const FILES: usize = 4;
 
 /// Client whose cluster is known.
 #[derive(Debug)]
@@ -69,7 +69,6 @@ pub(super) struct Connected {
     known: Location,
     destination: Arc<Destination>,
     heartbeat: Arc<Heartbeat>,
-    _files: Share,
 }
 
 /// Reason why a client has not reached a replica.
@@ -88,12 +87,12 @@ impl Arrived {
     pub(super) async fn connect(
         self,
         origin: &Arc<Origin>,
-        files: &Arc<Pool>,
+        sockets: &Arc<Sockets>,
         all: &Destinations,
         counters: &Counters,
     ) -> Result<Connected, Refusal> {
         let is_reader = self.addresses.purpose == Purpose::Reader;
-        let files = files.take(self.destination.tenant, FILES);
+        let files = sockets.files.take(self.destination.tenant, FILES);
         let reached = match files {
             None => Err(Unreached::OverLimit),
             Some(files) => tokio::select! {
@@ -119,12 +118,18 @@ impl Arrived {
         let (heartbeats, stream) = (&self.destination.heartbeats, known.stream);
         Ok(Connected {
             is_reader,
-            route: Route::new(self.socket, self.hello.bytes, primary, self.closer).map_err(|_| Refusal::Limit)?,
+            route: Route::new(
+                self.socket,
+                self.hello.bytes,
+                primary,
+                self.closer,
+                Some((sockets, files)),
+            )
+            .map_err(|_| Refusal::Limit)?,
             node: replica.node,
             known,
             heartbeat: heartbeats.join(origin, stream, replica, self.destination.location(), is_reader),
             destination: self.destination,
-            _files: files,
         })
     }
 
@@ -134,7 +139,7 @@ impl Arrived {
         let known = self.destination.location().borrow().clone();
         for replica in known.all_replicas() {
             if let Ok(Ok(reached)) = timeout(ATTEMPT_TIMEOUT, self.open(&replica, known.stream, origin)).await {
-                let mut route = Route::new(self.socket, self.hello.bytes, reached, self.closer).ok()?;
+                let mut route = Route::new(self.socket, self.hello.bytes, reached, self.closer, None).ok()?;
                 return timeout(REFUSAL_TIMEOUT, route.forward(counters)).await.ok();
             }
         }

@@ -2,7 +2,8 @@
 //! Guarantees that the gateway can end the connection in both cases, also if the thread of the replica is stuck.
 
 use std::io;
-use std::net::{self, Shutdown};
+use std::os::fd::AsFd;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -16,6 +17,8 @@ use super::counters::Counters;
 use super::pipes::Pipes;
 use crate::entrances::Accepted;
 use crate::local_ports::LocalPort;
+use crate::pool::Share;
+use crate::sockets::{Sockets, Watched};
 
 /// Replica that has accepted a client.
 #[derive(Debug)]
@@ -28,30 +31,32 @@ pub(super) enum Reached {
 
 /// Route of a connection, which ends when this is dropped.
 #[derive(Debug)]
-pub(super) enum Route {
+pub(super) struct Route {
+    way: Way,
+    /// `None` for a client that only gets a refusal.
+    watched: Option<Watched>,
+}
+
+#[derive(Debug)]
+enum Way {
     Copied(Pipes<TcpStream>, Closer, LocalPort),
-    Direct {
-        /// Second handle of the client's socket.
-        socket: net::TcpStream,
-        /// Closed when the replica has ended the connection.
-        is_open: Fuse<Answer<()>>,
-    },
+    /// Closed when the replica has ended the connection.
+    Direct(Fuse<Answer<()>>),
 }
 
 impl Drop for Route {
     fn drop(&mut self) {
-        match self {
-            Self::Copied(pipes, closer, port) => {
+        match &mut self.way {
+            Way::Copied(pipes, closer, port) => {
                 closer.close(&pipes.client);
                 if let Some(local) = pipes.closes_first_from() {
                     port.wait(local);
                 }
             }
             // A replica that has ended the connection lets the socket linger.
-            Self::Direct { socket, is_open } => {
+            Way::Direct(is_open) => {
                 if !is_open.is_terminated() && is_open.now_or_never().is_none() {
-                    // Fails if the client is gone.
-                    let _ = socket.shutdown(Shutdown::Both);
+                    self.watched.iter().for_each(Watched::shut_down);
                 }
             }
         }
@@ -59,34 +64,45 @@ impl Drop for Route {
 }
 
 impl Route {
-    /// Connects a client, from which these bytes were read.
-    pub(super) fn new(client: TcpStream, received: Vec<u8>, reached: Reached, closer: Closer) -> io::Result<Self> {
-        let replica = match reached {
-            Reached::Remote(primary, port) => return Ok(Self::Copied(Pipes::new(client, primary), closer, port)),
-            Reached::Local(replica) => replica,
+    /// Connects a client, from which these bytes were read. `counted` has the files of a client that is served.
+    pub(super) fn new(
+        client: TcpStream,
+        received: Vec<u8>,
+        reached: Reached,
+        closer: Closer,
+        counted: Option<(&Arc<Sockets>, Share)>,
+    ) -> io::Result<Self> {
+        let watched = counted.map(|(all, mut files)| match &reached {
+            Reached::Remote(primary, _) => all.watch(files, &[client.as_fd(), primary.as_fd()]),
+            Reached::Local(_) => all.watch(files.split(1), &[client.as_fd()]),
+        });
+        let watched = watched.transpose()?;
+        let way = match reached {
+            Reached::Remote(primary, port) => Way::Copied(Pipes::new(client, primary), closer, port),
+            Reached::Local(replica) => {
+                let (stream, (sender, is_open)) = (client.into_std()?, reply());
+                // If the replica has stopped meanwhile, the connection ends at once.
+                replica.hand(Replayed { received, stream }, Seat::default(), Some(sender));
+                Way::Direct(is_open.fuse())
+            }
         };
-        let (stream, (sender, is_open)) = (client.into_std()?, reply());
-        let socket = stream.try_clone()?;
-        // If the replica has stopped meanwhile, the connection ends at once.
-        replica.hand(Replayed { received, stream }, Seat::default(), Some(sender));
-        let is_open = is_open.fuse();
-        Ok(Self::Direct { socket, is_open })
+        Ok(Self { way, watched })
     }
 
     /// Returns when the connection has ended. Can be cancelled and continued.
     pub(super) async fn forward(&mut self, counters: &Counters) {
-        match self {
-            Self::Copied(pipes, ..) => pipes.forward_taken(counters).await,
-            Self::Direct { is_open, .. } if is_open.is_terminated() => {}
-            Self::Direct { is_open, .. } => drop(is_open.await),
+        match &mut self.way {
+            Way::Copied(pipes, ..) => pipes.forward_taken(counters).await,
+            Way::Direct(is_open) if is_open.is_terminated() => {}
+            Way::Direct(is_open) => drop(is_open.await),
         }
     }
 
     /// Gives outstanding replies this time at most.
     pub(super) async fn finish(&mut self, counters: &Counters, within: Duration) {
-        match self {
-            Self::Copied(pipes, ..) => pipes.finish(counters, within).await,
-            Self::Direct { .. } => drop(timeout(within, self.forward(counters)).await),
+        match &mut self.way {
+            Way::Copied(pipes, ..) => pipes.finish(counters, within).await,
+            Way::Direct(_) => drop(timeout(within, self.forward(counters)).await),
         }
     }
 }

@@ -56,7 +56,10 @@ impl World {
                 LocalPorts::new(ports),
             ),
             &watchers,
-            (&Pool::new(usize::MAX / 8, 0), &Lobby::new(SEATS)),
+            (
+                &Sockets::new(crate::pool::Pool::new(usize::MAX / 8, 0)),
+                &Lobby::new(SEATS),
+            ),
             is_cut_off.subscribe(),
         );
         tokio::spawn(gateway.observe());

@@ -13,7 +13,7 @@ use tenure_tenant::error_chain;
 use tenure_tenant::messages::Refused;
 use tenure_types::StreamId;
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout_at;
 use tracing::{info, warn};
 
 use super::DataNode;
@@ -24,7 +24,7 @@ use crate::room::Reservation;
 use crate::tenants::Undelivered;
 
 /// Time for which a change of a cluster waits for its tenant, before the node goes on with others. A process that runs takes a millisecond.
-const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Replicas that belong on this node.
 type Wanted = BTreeMap<StreamId, (Identity, Reservation)>;
@@ -32,7 +32,7 @@ type Wanted = BTreeMap<StreamId, (Identity, Reservation)>;
 impl DataNode {
     /// Hosts what the layout says. Returns the parts that were refused, which can succeed in a later call. `unchanged`:
     /// clusters with an invalid new configuration, which keep their current one. Waits for the removal of a replica only if
-    /// its stream is needed, and at most for 10 s.
+    /// its stream is needed, and no longer than for a change.
     pub async fn apply(&self, layout: Layout, unchanged: &BTreeSet<ClusterName>) -> Vec<Refused> {
         self.apply_part(layout, &Scope::default(), unchanged, || ()).await
     }
@@ -52,8 +52,6 @@ impl DataNode {
         let mut refused = Vec::from_iter(closed.map(|error| Refused::of_node(error_chain(&error))));
         let clusters = self.check_clusters(layout.clusters, unchanged, &mut refused).await;
         let wanted = self.wanted(&clusters, &mut refused);
-        // Shared by all replicas, so that a tenant with a busy thread delays the others only once.
-        let deadline = Instant::now() + self.removal_timeout;
         // 1. Update clusters, so that existing replicas know of new ones. 2. Remove replicas. 3. Add replicas, which may need the ports of
         // removed ones. If this is cancelled, the next call finds the remaining differences.
         let mut inventory = self.hosted.lock().await;
@@ -65,7 +63,7 @@ impl DataNode {
         wanted.sort_by_key(|(stream, _)| inventory.removals.contains_key(stream));
         drop(inventory);
         for (stream, (identity, reservation)) in wanted {
-            if let Err(error) = self.host_replica(stream, &identity, reservation, deadline).await {
+            if let Err(error) = self.host_replica(stream, &identity, reservation).await {
                 warn!(cluster = %identity.cluster.name, %stream, %error, "could not host a shard");
                 refused.push(Refused::new(identity.cluster, Some(stream), &error));
             }
@@ -172,16 +170,15 @@ impl DataNode {
         stream: StreamId,
         identity: &Identity,
         reservation: Reservation,
-        deadline: Instant,
     ) -> Result<(), HostError> {
         // Two replicas of one stream would conflict: the removal of the first would also remove the second.
         let removal = self.hosted.lock().await.removal_of(stream)?;
-        if let Some(done) = removal {
+        if let Some((began, done)) = removal {
             let blocked = |_| HostError::Blocked {
                 cluster: identity.cluster.name.clone(),
                 shard: identity.shard.clone(),
             };
-            let _closed = timeout_at(deadline, done).await.map_err(blocked)?;
+            let _closed = timeout_at(began + self.removal_timeout, done).await.map_err(blocked)?;
         }
         let mut inventory = self.hosted.lock().await;
         let is_new = !inventory.replicas.contains_key(&stream);
@@ -208,7 +205,7 @@ fn update_clusters(inventory: &mut Inventory, clusters: BTreeMap<ClusterName, Ho
 fn remove_unwanted(inventory: &mut Inventory, wanted: &Wanted, scope: &Scope) {
     inventory
         .removals
-        .retain(|_, done| done.clone().now_or_never().is_none());
+        .retain(|_, (_, done)| done.clone().now_or_never().is_none());
     let mut unwanted = Vec::new();
     for (stream, replica) in &mut inventory.replicas {
         if scope.has(&replica.identity.cluster) {

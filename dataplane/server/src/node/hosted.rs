@@ -30,8 +30,8 @@ pub(super) struct Inventory {
     pub(super) clusters: BTreeMap<ClusterName, HostedCluster>,
     pub(super) replicas: BTreeMap<StreamId, HostedReplica>,
     ports: BTreeMap<u16, NodePort>,
-    /// Replicas that are being removed.
-    pub(super) removals: BTreeMap<StreamId, Ended>,
+    /// Replicas that are being removed, and since when.
+    pub(super) removals: BTreeMap<StreamId, (Instant, Ended)>,
     /// Newest change of each cluster that its tenant may not have taken yet, with the time at which it was sent.
     pub(super) unconfirmed: BTreeMap<ClusterName, (Instant, Confirmed)>,
     /// Replicas that started dormant, and have no poll result yet.
@@ -249,11 +249,11 @@ impl Inventory {
         // Its memory is free only then.
         let ended = running.ended.after(move || services.room.remove(stream));
         tokio::spawn(ended.clone());
-        self.removals.insert(stream, ended);
+        self.removals.insert(stream, (Instant::now(), ended));
     }
 
     /// Returns the pending removal of a stream's previous replica, if any. Fails if its worker is stuck, so that nobody waits for it.
-    pub(super) fn removal_of(&self, stream: StreamId) -> Result<Option<Ended>, Undelivered> {
+    pub(super) fn removal_of(&self, stream: StreamId) -> Result<Option<(Instant, Ended)>, Undelivered> {
         match self.removals.get(&stream) {
             Some(_) if self.node.tenants.services.reports.is_stuck(stream) => Err(Undelivered::Stuck),
             removal => Ok(removal.cloned()),

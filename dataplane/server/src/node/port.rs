@@ -4,12 +4,13 @@
 
 use std::io;
 use std::net::{self, SocketAddr};
+use std::os::fd::AsFd;
 use std::sync::{Arc, Weak};
 
 use socket2::SockRef;
 use tenure_lobby::{Lobby, Replayed, Seat};
-use tenure_tenant::forwarded::{ACCEPTED, Forwarded, read_header};
-use tenure_tenant::messages::{Offer, Platform};
+use tenure_tenant::forwarded::{ACCEPTED, Forwarded, Header, Purpose, read_header};
+use tenure_tenant::messages::{Offer, Platform, reply};
 use tenure_tenant::sockets::{BACKLOG, HANDSHAKE_TIMEOUT, HEADER_TIMEOUT, pause_after, prepared};
 use tenure_types::StreamId;
 use tokio::io::AsyncWriteExt;
@@ -20,6 +21,8 @@ use tokio::time::timeout;
 use super::hosted::Surroundings;
 use crate::entrances::{Accepted, Entrances};
 use crate::gateway::{Gateway, hello};
+use crate::pool::Share;
+use crate::sockets::Sockets;
 use crate::task::Task;
 
 /// Port whose connections the node passes to the entrances of replicas. Closed when this is dropped.
@@ -36,6 +39,7 @@ struct Router {
     replicas: watch::Receiver<Option<Vec<StreamId>>>,
     entrances: Entrances,
     lobby: Lobby,
+    sockets: Arc<Sockets>,
     platform: watch::Receiver<Arc<Platform>>,
     gateway: Weak<Gateway>,
 }
@@ -56,6 +60,7 @@ impl NodePort {
             replicas: replicas.subscribe(),
             entrances: node.entrances.clone(),
             lobby: lobby.clone(),
+            sockets: Arc::clone(&node.tenants.services.sockets),
             platform: node.tenants.platform(),
             gateway: node.gateway.clone(),
         });
@@ -93,14 +98,26 @@ impl Router {
     /// Hands a socket to its replica. Returns `None` if there is none, or if it has refused.
     async fn pass_on(self: Arc<Self>, mut socket: TcpStream, addresses: Forwarded, seat: Seat) -> Option<()> {
         let finding = timeout(HANDSHAKE_TIMEOUT, self.find(&mut socket, addresses, &seat));
-        let (replica, received) = seat.unless_evicted(finding).await?.ok()??;
-        let stream = socket.into_std().ok()?;
-        replica.hand(Replayed { received, stream }, seat, None);
+        let (replica, received, file) = seat.unless_evicted(finding).await?.ok()??;
+        let watched = file
+            .map(|file| self.sockets.watch(file, &[socket.as_fd()]))
+            .transpose()
+            .ok()?;
+        let (stream, (sender, is_open)) = (socket.into_std().ok()?, reply());
+        replica.hand(Replayed { received, stream }, seat, watched.is_some().then_some(sender));
+        // This task is large.
+        tokio::spawn(async move { (is_open.await, watched) });
         Some(())
     }
 
-    /// Returns the replica that the port or the first bytes name, once it has accepted the client, and the bytes that it has to read again.
-    async fn find(&self, socket: &mut TcpStream, addresses: Forwarded, seat: &Seat) -> Option<(Accepted, Vec<u8>)> {
+    /// Returns the replica that the port or the first bytes name, once it has accepted the client, the bytes that it has to read again,
+    /// and a file of its tenant. Heartbeats need none, and a client without one gets only an error.
+    async fn find(
+        &self,
+        socket: &mut TcpStream,
+        addresses: Forwarded,
+        seat: &Seat,
+    ) -> Option<(Accepted, Vec<u8>, Option<Share>)> {
         let header = timeout(HEADER_TIMEOUT, read_header(socket)).await;
         let header = header.unwrap_or(Ok(None)).ok()?;
         let (own, mut received) = (self.replicas.borrow().clone(), Vec::new());
@@ -119,11 +136,20 @@ impl Router {
         };
         let sender = header.and_then(|header| self.platform.borrow().sender_of(&header));
         for stream in streams {
+            let is_client =
+                header.is_none_or(|header| header.forwarded.is_some() || header == Header::naming(header.stream));
+            let tenant = self.entrances.tenant_of(stream).filter(|_| is_client);
+            let file = tenant.and_then(|tenant| self.sockets.files.take(tenant, 1));
+            let purpose = if is_client && file.is_none() {
+                Purpose::OverLimit
+            } else {
+                addresses.purpose
+            };
             let offer = Offer {
                 stream,
                 header,
                 sender,
-                addresses,
+                addresses: Forwarded { purpose, ..addresses },
             };
             self.lobby.reseat(seat, offer.source(), stream.to_bits());
             match self.entrances.offer(offer).await {
@@ -131,7 +157,7 @@ impl Router {
                     if header.is_some_and(|header| header.forwarded.is_some()) {
                         socket.write_u8(ACCEPTED).await.ok()?;
                     }
-                    return Some((replica, received));
+                    return Some((replica, received, file));
                 }
                 // A predecessor takes the clients of its successor, too, until it is removed.
                 None if self.entrances.has(stream) => break,

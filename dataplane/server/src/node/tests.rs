@@ -121,7 +121,7 @@ impl World {
         let serve_snapshot = |stream: StreamId, mut socket: UnixStream| {
             async move { drop(socket.write_all(&stream.to_bits().to_le_bytes())) }.boxed()
         };
-        let node = DataNode::start(
+        let mut node = DataNode::start(
             options,
             Arc::clone(&self.clock) as _,
             factory,
@@ -129,6 +129,11 @@ impl World {
             launcher,
         )
         .unwrap();
+        assert!(
+            node.removal_timeout <= Duration::from_secs(1),
+            "other tenants wait as long"
+        );
+        node.removal_timeout = SOON;
         let known = Known::get();
         node.set_module_reader(Arc::new(move |sha256| known.read(sha256)));
         assert_eq!(apply(&node, clusters).await, []);

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,23 +88,20 @@ impl Inbox {
         mut reply: Reply<Result<Linked, String>>,
     ) {
         let connecting = async {
-            let file = self.process.files.take(self.tenant, 1);
-            let file =
-                file.ok_or_else(|| io::Error::other("the tenant has used up its share of this node's connections"))?;
-            let counted = (
-                file,
-                self.process.local_ports.take(&replica.address, self.tenant, None)?,
-            );
+            let sockets = &self.services.sockets;
+            let file = (sockets.files.take(self.tenant, 1))
+                .ok_or_else(|| io::Error::other("the tenant has used up its share of this node's connections"))?;
+            let port = self.process.local_ports.take(&replica.address, self.tenant, None)?;
             let mut socket = timeout(CONNECT_TIMEOUT, self.services.resolver.connect(&replica.address)).await??;
             socket.set_nodelay(true)?;
             SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
             if replica.shares_port {
                 socket.write_all(&Header::naming(stream).encode()).await?;
             }
-            let socket = socket.into_std()?;
-            io::Result::Ok((socket.try_clone()?, socket, counted))
+            let watched = sockets.watch(file, &[socket.as_fd()])?;
+            io::Result::Ok((socket.into_std()?, watched, port))
         };
-        let (theirs, own, _counted) = tokio::select! {
+        let (theirs, watched, _port) = tokio::select! {
             connected = connecting => match connected {
                 Ok(connected) => connected,
                 Err(error) => return reply.send(Err(error.to_string())),
@@ -113,7 +111,7 @@ impl Inbox {
         let (socket, (is_open, closed)) = (theirs.into(), messages::reply());
         reply.send(Ok(Linked { socket, is_open }));
         closed.await;
-        // A reset frees the local port at once, also if the tenant keeps its socket.
-        let _ = rustix::net::connect_unspec(&own);
+        // The tenant may keep its socket.
+        watched.reset();
     }
 }

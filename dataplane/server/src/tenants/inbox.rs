@@ -30,6 +30,7 @@ use crate::process::{Bounds, Child, Process, Usage};
 use crate::reports::Reports;
 use crate::resolver::Resolver;
 use crate::room::Room;
+use crate::sockets::Sockets;
 use crate::user_changes::UserChanges;
 
 /// Number of ticks without an answer after which the leases of a tenant are no longer renewed.
@@ -72,6 +73,7 @@ pub(crate) struct Services {
     pub(crate) user_changes: UserChanges,
     pub(crate) compilers: Compilers,
     pub(crate) strangers: Strangers,
+    pub(crate) sockets: Arc<Sockets>,
     pub(super) resolver: Resolver,
     /// Usage that was not collected yet.
     usage: Mutex<BTreeMap<StreamId, Amounts>>,
@@ -136,7 +138,7 @@ struct Granted {
 
 impl Services {
     /// `memory_bytes`: memory for the reservations of replicas.
-    pub(crate) fn new(runtime: Handle, memory_bytes: u64) -> Self {
+    pub(crate) fn new(runtime: Handle, memory_bytes: u64, sockets: Arc<Sockets>) -> Self {
         Self {
             runtime,
             reports: Reports::default(),
@@ -145,6 +147,7 @@ impl Services {
             user_changes: UserChanges::default(),
             compilers: Compilers::default(),
             strangers: Strangers::default(),
+            sockets,
             resolver: Resolver::default(),
             usage: Mutex::default(),
             queries: Mutex::default(),

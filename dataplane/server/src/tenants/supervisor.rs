@@ -300,8 +300,8 @@ impl Supervisor {
             if let Some(held) = probation {
                 tokio::select! {
                     biased;
-                    () = inbox.needed.notified() => *probation = None,
-                    () = inbox.services.strangers.overdue(held) => inbox.set_end(End::Evicted),
+                    () = inbox.needed.notified() => probation.take().map_or((), Probation::pass),
+                    () = held.overdue() => inbox.set_end(End::Evicted),
                 }
             }
             pending().await

@@ -64,8 +64,14 @@ impl Tenants {
         } else {
             return;
         };
-        let excess = (held.iter()).map(|((bytes, bounds), link)| (bytes.saturating_sub(bounds.reserved_bytes), link));
-        if let Some((excess_bytes, link)) = excess.max_by_key(|(bytes, _)| *bytes)
+        // One that frees its memory is spared only at the cost of one that is far beyond. Every full cache is a little beyond.
+        let excess = held.iter().map(|((bytes, bounds), link)| {
+            let lasting_bytes =
+                Some(bytes.saturating_sub(bounds.reserved_bytes)).filter(|bytes| *bytes >= spare_bytes.max(1));
+            let excess_bytes = bytes.saturating_sub(link.inbox.reserved_bytes());
+            ((lasting_bytes, excess_bytes), link)
+        });
+        if let Some(((_, excess_bytes), link)) = excess.max_by_key(|(rank, _)| *rank)
             && excess_bytes >= excess_bytes_min
         {
             link.inbox.fail(Failure::Memory { excess_bytes });

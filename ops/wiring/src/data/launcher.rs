@@ -2,7 +2,7 @@
 //! Guarantees that a child is in its cgroup before it gets anything from a tenant. If the kernel has to end a process for lack of memory, it
 //! chooses as the node would. Leaves to the node the size of the bounds, and the watch on what the kernel doesn't bound.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroUsize;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -160,6 +160,14 @@ impl Launcher for Processes {
 
     fn available_bytes(&self) -> u64 {
         memory::available_bytes(self.limit.as_ref())
+    }
+
+    fn socket_memory(&self) -> tenure_server::SocketMemory {
+        super::tcp::memory()
+    }
+
+    fn queued_bytes(&self) -> HashMap<u64, u64> {
+        super::tcp::queued_bytes()
     }
 }
 

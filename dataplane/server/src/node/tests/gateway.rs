@@ -8,7 +8,7 @@ use super::*;
 use crate::layout::{GatewayLayout, RouteLayout};
 
 /// Node without any replica.
-const EMPTY: NodeId = NodeId::new(3);
+pub(super) const EMPTY: NodeId = NodeId::new(3);
 
 /// Returns the port of the first route, and the stable addresses of these clusters. Each has a port, and its name on the shared port.
 pub(super) fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout) {
@@ -141,7 +141,7 @@ async fn a_refusal_reaches_a_client_of_the_url_that_is_still_sending() {
         expect_refusal("-ERR Protocol error: invalid bulk length").await;
         let entry = if is_forwarded { &empty } else { &node };
         let _all = Vec::from_iter(std::iter::from_fn(|| {
-            entry.tenants.process.files.take(cluster.tenant, 1)
+            entry.tenants.services.sockets.files.take(cluster.tenant, 1)
         }));
         expect_refusal("-ERR max number of clients reached: the tenant has used its share of this node").await;
         empty.stop().await;

@@ -1,16 +1,21 @@
 //! Starts and ends of the processes of tenants.
 
+use std::collections::HashMap;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::process::ExitStatus;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use tokio::io::AsyncReadExt;
+
+use super::gateway::{EMPTY, apply_all, stable};
 use super::many::until_dormant;
 use super::sleep::sleepy;
 use super::*;
 use crate::layout::Users;
 use crate::tenants::STRANGERS_MAX;
-use crate::{Bounds, Child, Memory, Program, Usage};
+use crate::{Bounds, Child, Memory, Program, SocketMemory, Usage};
 
 /// Launcher that lets a test see, end and inflate the tenants.
 struct Watching {
@@ -19,6 +24,7 @@ struct Watching {
     children: Mutex<Vec<Arc<Seen>>>,
     running_max: AtomicU64,
     available_bytes: AtomicU64,
+    sockets_are_full: AtomicBool,
 }
 
 struct Seen {
@@ -50,6 +56,20 @@ impl Launcher for Watching {
 
     fn available_bytes(&self) -> u64 {
         self.available_bytes.load(Ordering::SeqCst)
+    }
+
+    fn socket_memory(&self) -> SocketMemory {
+        SocketMemory {
+            used_bytes: u64::from(self.sockets_are_full.load(Ordering::SeqCst)) << 30,
+            pressure_bytes: 1 << 20,
+        }
+    }
+
+    fn queued_bytes(&self) -> HashMap<u64, u64> {
+        let files = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+        let files = files.flat_map(|file| std::fs::metadata(file.path()));
+        let bytes = self.socket_memory().used_bytes;
+        files.map(|file| (file.ino(), bytes)).collect()
     }
 }
 
@@ -94,6 +114,7 @@ impl Watching {
             children: Mutex::default(),
             running_max: AtomicU64::default(),
             available_bytes: AtomicU64::new(u64::MAX),
+            sockets_are_full: AtomicBool::default(),
         });
         let node = (world.launch(
             options,
@@ -188,11 +209,15 @@ fn failures(node: &DataNode) -> String {
 
 /// Starts red and blue with 1 GiB each, an allowance of 100 MiB, and 200 MiB that the machine has to keep free.
 async fn bounded(world: &World) -> (DataNode, Arc<Watching>, [ClusterLayout; 2]) {
+    bounded_to(world, u64::MAX).await
+}
+
+async fn bounded_to(world: &World, tenants_bytes_max: u64) -> (DataNode, Arc<Watching>, [ClusterLayout; 2]) {
     let mut clusters = [of_tenant("red", 1), of_tenant("blue", 2)];
     (clusters.iter_mut()).for_each(|cluster| cluster.spec.memory_bytes = 1 << 30);
     let memory = Memory {
         allowance_bytes: 100 << 20,
-        tenants_bytes_max: u64::MAX,
+        tenants_bytes_max,
         spare_bytes: 200 << 20,
     };
     let options = DataNodeOptions {
@@ -247,6 +272,42 @@ async fn a_machine_that_lacks_memory_ends_a_tenant_only_if_that_helps() {
     assert_eq!(failures(&node), "");
     blue.hold(1024 + 200);
     until(async || failures(&node) == "blue [0, 0, 1]").await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_tenant_that_keeps_the_memory_of_an_ended_reservation_is_spared_only_for_one_that_is_far_beyond() {
+    for (blue_mib, expected) in [(199, "red [0, 0, 1]"), (200, "blue [0, 0, 1]")] {
+        let (node, launcher, mut clusters) = bounded_to(&World::new(), 2048 << 20).await;
+        let (red, blue) = (launcher.child(0), launcher.child(1));
+        red.hold(1000);
+        clusters[0].spec.memory_bytes = 8 << 20;
+        assert_eq!(apply(&node, clusters.to_vec()).await, []);
+        blue.hold(1024 + blue_mib);
+        until(async || !failures(&node).is_empty()).await;
+        assert_eq!(failures(&node), expected);
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_machine_that_lacks_memory_for_sockets_resets_clients_however_they_have_come() {
+    let (world, cluster) = (World::new(), named("c", 1));
+    let [(url, gateway), (forwarded, of_other)] = [(); 2].map(|()| stable(&[&cluster]));
+    let (node, launcher) = Watching::start(&world, DataNodeOptions::new(NODE, 1), &[]).await;
+    let (entry, of_entry) = Watching::start(&world, DataNodeOptions::new(EMPTY, 1), &[]).await;
+    apply_all(&node, vec![cluster.clone()], &gateway).await;
+    ready(&node).await;
+    apply_all(&entry, Vec::new(), &of_other).await;
+    for (address, machine) in [(forwarded, &of_entry), (url, &launcher), (address(&cluster), &launcher)] {
+        machine.sockets_are_full.store(false, Ordering::SeqCst);
+        let mut client = connect(address).await;
+        client.ask("SET k v", "+OK\r\n").await;
+        machine.sockets_are_full.store(true, Ordering::SeqCst);
+        let read = tokio::time::timeout(SOON, client.0.read_u8()).await.unwrap();
+        assert_eq!(read.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+    }
+    entry.stop().await;
     node.stop().await;
 }
 
