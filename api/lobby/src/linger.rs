@@ -5,7 +5,7 @@
 //! fails never reads those that have arrived. It would not learn why it was refused, or would repeat commands that have run.
 
 use std::io::{self, ErrorKind, IoSlice};
-use std::net::{self, Shutdown};
+use std::net::{self, Ipv4Addr, Shutdown};
 use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::Lobby;
+use crate::{Lobby, Seat};
 
 /// A socket lingers as long as each batch arrives within this timeout. Idle connections of a pool are never closed by their clients, and a
 /// client that sends small requests and never reads needs the reset to notice the end.
@@ -49,6 +49,8 @@ pub struct Closer {
 struct Limits {
     /// Separate from the lobby of new connections. There each evicted connection would evict the next one.
     seats: Lobby,
+    /// Connections of a proxy that the server has ended, and whose clients have not taken all replies.
+    unfinished: Lobby,
     /// Time at which the batches so far are paid for.
     paid_at: Mutex<Instant>,
 }
@@ -57,8 +59,13 @@ impl Closer {
     /// Returns a closer that lets this many sockets linger. Beyond that, the address with the most loses its oldest one.
     pub fn new(sockets_max: usize) -> Self {
         let (seats, paid_at) = (Lobby::new(sockets_max), Mutex::new(Instant::now()));
+        let unfinished = Lobby::new(sockets_max / 8);
         Self {
-            limits: Arc::new(Limits { seats, paid_at }),
+            limits: Arc::new(Limits {
+                seats,
+                unfinished,
+                paid_at,
+            }),
             lingering: watch::Sender::default(),
         }
     }
@@ -84,6 +91,14 @@ impl Closer {
         if may_send(socket) {
             let _ = (socket.as_fd().try_clone_to_owned()).and_then(|copy| self.linger(copy.into()));
         }
+    }
+
+    /// Seats a client that still has to take replies after its server has ended. There are an eighth as many seats as for lingering.
+    pub fn seat_unfinished(&self, socket: &TcpStream) -> Seat {
+        let source = socket
+            .peer_addr()
+            .map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.ip());
+        self.limits.unfinished.enter(source)
     }
 
     /// Gives the clients of a server that stops a moment to read their last replies.

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use socket2::SockRef;
 use tenure_types::TenantId;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
@@ -165,6 +166,14 @@ impl Watched {
     /// Ends the connection with a reset, which frees its memory and its local port at once.
     pub(crate) fn reset(&self) {
         reset(&self.sockets());
+    }
+
+    /// Lets the connection end with a reset when its last handle is closed, unless both sides have ended it by then.
+    pub(crate) fn reset_on_close(self) {
+        let removed = self.all.lock().remove(&self.id);
+        for socket in removed.iter().flat_map(|connection| &*connection.sockets) {
+            let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
+        }
     }
 
     fn sockets(&self) -> Arc<[TcpStream]> {

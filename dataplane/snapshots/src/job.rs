@@ -84,11 +84,12 @@ impl Job<'_> {
         }
     }
 
-    /// Whether the job is a large import. No client depends on its shard yet, and it has no checkpoints.
+    /// Whether the job is a large import. No client depends on its shard yet, and it has no checkpoints. Only its first attempt gives way,
+    /// or a tenant that stays short of space could keep it from ever ending.
     fn gives_way(&self) -> bool {
         let is_new = matches!(self.order.origin, Some(Origin::RdbFile(_)));
         let scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
-        is_new && matches!(self.task, Task::Begin | Task::RetryBegin) && self.reserved_bytes > scheduler.spare_bytes()
+        is_new && self.task == Task::Begin && self.reserved_bytes > scheduler.spare_bytes()
     }
 }
 

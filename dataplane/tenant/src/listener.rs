@@ -283,9 +283,12 @@ impl Listener {
             replica.frontend.send_away(&client);
         }
         replica.frontend.involve(&client);
-        let (replica, forwarder) = (self.replica.clone(), (arrival.forwarder, arrival.is_open));
+        let (replica, forwarder, is_open) = (self.replica.clone(), arrival.forwarder, arrival.is_open);
         running.connections.spawn_local(async move {
             replica.metered(|| !client.is_admitted(), &mut connection).await;
+            if let Some(is_open) = is_open.filter(|_| forwarder.is_some() && !client.is_admitted()) {
+                is_open.send(());
+            }
             drop(forwarder);
         });
     }

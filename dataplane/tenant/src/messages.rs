@@ -275,7 +275,7 @@ pub struct Handed {
     pub received: Vec<u8>,
     /// Seat in the node's lobby. Dropped at the login, and closed if the client is evicted before.
     pub seat: Reply<()>,
-    /// Dropped when the connection has ended, if the node wants to know that.
+    /// Dropped when the connection has ended, if the node wants to know that. Answered instead for a forwarded client that has never logged in.
     pub is_open: Option<Reply<()>>,
 }
 

@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures::FutureExt;
+use tenure_lobby::Closer;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
@@ -25,6 +26,9 @@ const QUIET: Duration = Duration::from_millis(20);
 
 /// Time for which a client may take no replies after the primary has ended the connection.
 pub(super) const STALLED_MAX: Duration = Duration::from_secs(30);
+
+/// Interval between looks at the primary's socket while the client is behind.
+const BEHIND_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Sockets of a client and of the primary.
 #[derive(Debug)]
@@ -66,18 +70,34 @@ impl Pipes<TcpStream> {
         Some(local?.ok()?.ip())
     }
 
-    /// Like [`Pipes::forward`], but doesn't wait for ever for a client that takes no replies. The end of the primary comes after them, and
-    /// would not be read.
-    pub(super) async fn forward_taken(&mut self, counters: &Counters) {
+    /// Like [`Pipes::forward`], but bounds the wait for a client that is behind when the primary has ended the connection. That end comes
+    /// after the replies, and would not be read. The client may be a stranger, whom the primary's lobby no longer counts.
+    pub(super) async fn forward_taken(&mut self, counters: &Counters, closer: &Closer) {
+        let (mut seat, mut taken_at) = (None, Instant::now());
         loop {
-            let before = self.passed();
-            if timeout(STALLED_MAX, self.forward(counters)).await.is_ok() {
+            let until_behind = poll_fn(|cx| match self.poll_counted(cx, counters) {
+                Poll::Pending if self.replies.rest.is_empty() => Poll::Pending,
+                Poll::Pending => Poll::Ready(false),
+                Poll::Ready(()) => Poll::Ready(true),
+            });
+            if until_behind.await {
+                return;
+            }
+            let before = self.replies.passed;
+            if timeout(BEHIND_INTERVAL, self.forward(counters)).await.is_ok() {
                 return;
             }
             let readable = self.primary.ready(Interest::READABLE).now_or_never();
             let has_ended = matches!(readable, Some(Ok(ready)) if ready.is_read_closed());
-            if has_ended && self.passed() == before {
-                return;
+            self.is_ended_by_primary |= has_ended && self.requests.phase == Phase::Open;
+            if !has_ended || self.replies.passed > before {
+                taken_at = Instant::now();
+            }
+            if has_ended {
+                let seat = seat.get_or_insert_with(|| closer.seat_unfinished(&self.client));
+                if taken_at.elapsed() >= STALLED_MAX || poll_fn(|cx| seat.poll_evicted(cx)).now_or_never().is_some() {
+                    return;
+                }
             }
         }
     }
@@ -98,15 +118,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipes<S> {
     /// Forwards until the primary has ended the connection and the client has all replies, or until the client is gone. Can be cancelled
     /// and continued.
     pub(super) async fn forward(&mut self, counters: &Counters) {
-        poll_fn(|cx| {
-            let before = self.passed();
-            let polled = self.poll(cx);
-            if before != self.passed() {
-                counters.forward(self.passed() - before);
-            }
-            polled
-        })
-        .await;
+        poll_fn(|cx| self.poll_counted(cx, counters)).await;
+    }
+
+    fn poll_counted(&mut self, cx: &mut Context<'_>, counters: &Counters) -> Poll<()> {
+        let before = self.passed();
+        let polled = self.poll(cx);
+        if before != self.passed() {
+            counters.forward(self.passed() - before);
+        }
+        polled
     }
 
     /// Forwards until no reply is outstanding, but at most for this time.

@@ -92,7 +92,7 @@ impl Route {
     /// Returns when the connection has ended. Can be cancelled and continued.
     pub(super) async fn forward(&mut self, counters: &Counters) {
         match &mut self.way {
-            Way::Copied(pipes, ..) => pipes.forward_taken(counters).await,
+            Way::Copied(pipes, closer, _) => pipes.forward_taken(counters, closer).await,
             Way::Direct(is_open) if is_open.is_terminated() => {}
             Way::Direct(is_open) => drop(is_open.await),
         }

@@ -381,6 +381,24 @@ async fn a_client_that_takes_no_replies_is_closed_after_the_primary_has_ended() 
     assert_eq!(world.gateway.counters().connections(), 0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn clients_that_are_behind_when_the_primary_has_ended_have_a_bounded_number_of_seats() {
+    let (world, reply, mut ends) = (World::new().await, vec![b'x'; 1 << 20], Vec::new());
+    world.fence_for(1, 0).await;
+    let seats = SEATS / 8;
+    for _ in 0..seats + 2 {
+        let mut client = world.connect().await;
+        client.send("PING PING").await;
+        let mut primary = world.accept(1, b"PING").await;
+        while timeout(STALLED_MAX * 2, primary.send(&reply)).await.is_ok() {}
+        ends.push((client, primary));
+    }
+    let (_clients, primaries): (Vec<_>, Vec<_>) = ends.into_iter().unzip();
+    drop(primaries);
+    sleep(STALLED_MAX / 2).await;
+    assert_eq!(world.gateway.counters().connections(), seats as u64);
+}
+
 #[tokio::test]
 async fn an_idle_stable_address_is_not_watched_and_an_idle_connection_is_small() {
     let world = World::new().await;

@@ -106,7 +106,12 @@ impl Router {
         let (stream, (sender, is_open)) = (socket.into_std().ok()?, reply());
         replica.hand(Replayed { received, stream }, seat, watched.is_some().then_some(sender));
         // This task is large.
-        tokio::spawn(async move { (is_open.await, watched) });
+        tokio::spawn(async move {
+            // An orderly end would wait behind the replies that a stranger doesn't take, so the forwarding node would never see it.
+            if let (Some(()), Some(watched)) = (is_open.await, watched) {
+                watched.reset_on_close();
+            }
+        });
         Some(())
     }
 

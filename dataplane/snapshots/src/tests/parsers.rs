@@ -14,6 +14,7 @@ use super::STREAM;
 use super::origins::beginning;
 use super::world::{OPTIONS, World, Writer, on_thread, order_of};
 use crate::StartParser;
+use crate::failure::{Failure, Retry};
 use crate::job::{Ended, Job};
 use crate::objects::PIECE_BYTES;
 use crate::parser::{Answer, Parser, ParserError};
@@ -232,6 +233,35 @@ async fn a_large_import_gives_way_to_a_shard_that_fills_the_log() {
     assert!(failure.contains("a running cluster needed the memory"), "{failure}");
     assert!(world.snapshotter.pass().await);
     assert!(!world.reported(OTHER).snapshots.is_empty());
+}
+
+#[tokio::test]
+async fn only_the_first_attempt_of_an_import_gives_way() {
+    let (world, ..) = importing().await;
+    let (orders, scheduler) = (&world.snapshotter.orders, Mutex::new(Scheduler::new(1)));
+    let (current, starving) = (orders.borrow().clone(), tokio::sync::Notify::new());
+    for task in [Task::Begin, Task::RetryBegin] {
+        let job = Job {
+            order: &current.streams[&STREAM],
+            task,
+            began: world.clock.boot(),
+            reserved_bytes: 1,
+            scheduler: &scheduler,
+            clock: &*world.clock,
+        };
+        let mut parser = Parser::new(Arc::new(on_thread), 0, None);
+        let work = async |_: &mut Parser| {
+            for _ in 0..2 {
+                starving.notify_waiters();
+                tokio::task::yield_now().await;
+            }
+            let (reason, retry) = ("its own end".to_owned(), Retry::Later);
+            Err(Failure { reason, retry })
+        };
+        let ended = job.run(&mut parser, orders.subscribe(), &starving, work).await;
+        let has_run_on = matches!(ended, Ended::Failed(failure) if failure.reason == "its own end");
+        assert_eq!(has_run_on, task == Task::RetryBegin);
+    }
 }
 
 #[tokio::test]

@@ -380,6 +380,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "tenants::strangers::tests::a_client_gets_the_next_permit_although_a_flood_has_its_address_or_its_tenant_or_always_new_addresses",
     },
     Mutation {
+        name: "strangers-are-reset",
+        file: "dataplane/server/src/node/port.rs",
+        text: "watched.reset_on_close();",
+        without: "drop(watched);",
+        target: "--package tenure-server --lib",
+        test: "node::tests::gateway::the_connection_of_a_forwarded_stranger_ends_with_a_reset_because_unread_replies_would_hold_up_any_other_end",
+    },
+    Mutation {
         name: "spare-memory",
         file: "dataplane/snapshots/src/scheduler.rs",
         text: "const SPARE_DIVISOR: u64 = 8;",

@@ -1,11 +1,12 @@
 //! Clients at stable addresses, with several nodes on the same host.
 
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, Interest};
 
+use tenure_tenant::forwarded::{ACCEPTED, Forwarded};
 use tenure_types::Check;
 
 use super::*;
-use crate::layout::{GatewayLayout, RouteLayout};
+use crate::layout::{GatewayLayout, RouteLayout, Users};
 
 /// Node without any replica.
 pub(super) const EMPTY: NodeId = NodeId::new(3);
@@ -277,4 +278,22 @@ async fn a_node_finds_that_it_cannot_forward_without_any_client_and_no_tenant_no
     peer.request("INFO stats").await;
     peer.skip_until("total_connections_received:").await;
     peer.expect("1\r\n").await;
+}
+
+#[tokio::test]
+async fn the_connection_of_a_forwarded_stranger_ends_with_a_reset_because_unread_replies_would_hold_up_any_other_end() {
+    let (world, mut cluster) = (World::new(), named("c", 1));
+    cluster.users = Users::of_default(Some(<sha2::Sha256 as sha2::Digest>::digest("secret").into()));
+    let (url, gateway) = stable(&[&cluster]);
+    let node = world.start(NODE, Vec::new()).await;
+    apply_all(&node, vec![cluster.clone()], &without_routes(&gateway)).await;
+    ready(&node).await;
+    let mut forwarder = connect(address(&cluster)).await;
+    let header = tenure_tenant::testing::header(cluster.shards[0].stream, Some(Forwarded::new(url, url)));
+    forwarder.send(header).await;
+    forwarder.expect([ACCEPTED]).await;
+    forwarder.ask("QUIT", "+OK\r\n").await;
+    let reset = forwarder.0.ready(Interest::ERROR);
+    tokio::time::timeout(SOON, reset).await.unwrap().unwrap();
+    node.stop().await;
 }
