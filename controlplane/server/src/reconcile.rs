@@ -2,7 +2,7 @@
 //! Each pass starts from the whole state and takes no other input, but skips clusters that are out of its `focus`. Of several control planes,
 //! only the one with the `lease` reconciles; the others just read.
 //! A reconciler may run twice: each write expects the revision that was read, and epochs are won in the log. While
-//! the database or the log does not answer, only reconciliation stops.
+//! the database or the log does not answer, only reconciliation stops. `turns` orders the changes of a pass.
 //!
 //! ```text
 //!   cleanup   epochs   gateway   moves   ports   sleep   slots_crossed
@@ -37,6 +37,7 @@ mod spread;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod turns;
 mod upgrades;
 mod usage;
 
@@ -51,6 +52,7 @@ use tracing::{debug, info, warn};
 
 pub(crate) use self::failover::fence_after;
 pub(crate) use self::lease::resign;
+use self::turns::{Turns, is_only_events};
 use crate::metrics::Reconciler;
 use crate::operations::WORKFLOWS;
 use crate::shared::Shared;
@@ -99,6 +101,7 @@ struct Leading {
     failover: failover::Failover,
     driver: Driver,
     forget: forget::Forget,
+    turns: Turns,
     /// Events that the database has not stored yet. The reconcilers that planned them do not plan them again.
     unwritten: Vec<Change>,
 }
@@ -240,6 +243,7 @@ impl Leading {
             upgrades: upgrades::Upgrades::default(),
             failover: failover::Failover::default(),
             forget: forget::Forget::default(),
+            turns: Turns::default(),
             unwritten: Vec::new(),
         }
     }
@@ -264,8 +268,7 @@ impl Leading {
             slots_crossed::plan,
             usage::plan,
         ];
-        let mut changes = std::mem::take(&mut self.unwritten);
-        changes.extend(planned);
+        let mut changes = planned;
         changes.extend(plans.iter().flat_map(|plan| plan(view)));
         changes.extend(self.log_nodes.plan(view));
         changes.extend(self.generation.plan(view));
@@ -276,8 +279,8 @@ impl Leading {
         changes.extend(self.upgrades.plan(view));
         if self.generation.may_change(view) {
             self.streams.act(&shared.log, view);
-            // First, because writes may wait for it, and most other changes would end the generation that it expects.
-            changes.splice(..0, self.memory.plan(view, &shared.history));
+            // First within its tenant, because writes may wait for it.
+            changes.splice(..0, self.memory.plan(view, &shared.history, &self.turns));
             changes.extend(self.driver.plan(view));
             changes.extend(self.spread.plan(view));
             self.retired.act(shared, view).await;
@@ -288,6 +291,8 @@ impl Leading {
             self.focus = Focus::default();
             changes.retain(|change| !change.changes_what_nodes_host());
         }
+        let mut changes = self.turns.order(changes, view.boot);
+        changes.append(&mut self.unwritten);
         let is_done = changes.is_empty();
         let mut changes = changes.into_iter();
         while let Some(change) = changes.next() {
@@ -299,6 +304,7 @@ impl Leading {
                 apply(shared, change.clone()).await
             };
             if let Err(error) = applied.await {
+                // The next pass plans the others again.
                 let rest = std::iter::once(change).chain(changes);
                 self.unwritten = rest.filter(is_only_events).collect();
                 return Err(error);
@@ -310,12 +316,6 @@ impl Leading {
         }
         self.recovery.act(shared, view).await
     }
-}
-
-/// Whether a change only adds events. Other changes are planned again by the next pass.
-fn is_only_events(change: &Change) -> bool {
-    let mut writes = change.writes.iter();
-    writes.all(|write| matches!(write, Write::AddEvent(_)))
 }
 
 /// Applies a change if this process still holds the lease.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tenure_control_model::{Change, Cluster, ClusterId, ClusterState, Operation, Shard, Standing, Write, size};
 use tenure_types::BootTime;
 
+use super::turns::{Turns, expects_generation};
 use crate::history::History;
 use crate::operations::update_cluster::lowering::{Lowering, confirmed};
 use crate::operations::update_cluster::{UpdateCluster, resize};
@@ -40,12 +41,13 @@ enum Finding {
 
 impl Memory {
     /// Returns the events about clusters that can't grow, and one step at most: the next one has to count with it.
-    pub(super) fn plan(&mut self, view: &View, history: &History) -> Vec<Change> {
+    pub(super) fn plan(&mut self, view: &View, history: &History, turns: &Turns) -> Vec<Change> {
         view.forget_deleted(&mut self.0);
-        let mut changes = Vec::new();
-        for cluster in view.clusters_in_focus() {
+        let (mut changes, mut clusters) = (Vec::new(), Vec::from_iter(view.clusters_in_focus()));
+        clusters.sort_by_cached_key(|cluster| turns.rank(Some(cluster.tenant)));
+        for cluster in clusters {
             changes.extend(self.plan_cluster(view, history, cluster));
-            if changes.last().is_some_and(Change::changes_what_nodes_host) {
+            if changes.last().is_some_and(expects_generation) {
                 break;
             }
         }

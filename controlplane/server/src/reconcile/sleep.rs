@@ -56,7 +56,12 @@ fn plan_move(view: &View, node: &Node, replicas: &[&Replica]) -> Option<Change> 
     let awake = settled().filter(|shard| {
         view.can_sleep(shard) && matches!(standing(shard), Some(Standing::Primary | Standing::Replica))
     });
-    let awake = awake.filter(|_| refused.is_empty());
+    // One that has only begun to wake may get a refusal next, and must not displace another.
+    let is_race = !staying().any(|(_, shard)| {
+        let has_room = matches!(standing(shard), Some(Standing::Primary | Standing::Replica));
+        view.can_sleep(shard) && !view.is_asleep(shard) && !has_room
+    });
+    let awake = awake.filter(|_| is_race);
     let inventory = Inventory::counting(view, |node| view.is_alive(node.id), |shard| needed_bytes(view, shard));
     let mut planner = Planner::with(view, inventory);
     let mut candidates = in_turns(view, waiting.chain(awake));
@@ -120,6 +125,10 @@ mod tests {
         };
         world.reports[0].replicas[0].standing = Standing::Primary;
         assert_eq!(moved(&world), [], "one of them fits");
+        world.reports[0].replicas[1].standing = Standing::Waking;
+        assert_eq!(moved(&world), [], "the one that is awake stays");
+        world.reports[0].replicas[1].standing = Standing::Replica;
+        assert_eq!(moved(&world).len(), 1, "both are awake after a race");
         world.reports[0].replicas[1].standing = Standing::Loading;
         world.reports[0]
             .refusals

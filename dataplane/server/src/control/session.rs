@@ -31,6 +31,9 @@ const REPORT_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// Minimum interval between reports. Changes within it share a report.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
+/// Rate of reports, up to the maximum interval. A tenant can make them large and frequent, and those of others would then wait in buffers.
+const REPORT_BYTES_PER_SECOND: f64 = 2e6;
+
 /// Maximum number of queued messages. The introduction and the first report are sent before the control plane has answered.
 const OUTBOX_MAX: usize = 4;
 
@@ -132,11 +135,9 @@ impl Control {
             wanted.mark_unchanged();
             applied.mark_unchanged();
             refused.mark_unchanged();
-            if ups
-                .send(up(up::Message::Report(self.report(node, is_partial))))
-                .await
-                .is_err()
-            {
+            let report = self.report(node, is_partial);
+            let pause = pause_after(&report);
+            if ups.send(up(up::Message::Report(report))).await.is_err() {
                 return;
             }
             is_partial = true;
@@ -149,7 +150,7 @@ impl Control {
                 () = sleep(REPORT_INTERVAL_MAX) => {}
                 () = ups.closed() => return,
             }
-            sleep_until(sent_at + REPORT_INTERVAL_MIN).await;
+            sleep_until(sent_at + pause).await;
         }
     }
 
@@ -289,6 +290,12 @@ where
     std::future::pending().await
 }
 
+/// Returns the minimum interval between a report and the next.
+fn pause_after(report: &wire::Report) -> Duration {
+    let seconds = prost::Message::encoded_len(report) as f64 / REPORT_BYTES_PER_SECOND;
+    Duration::from_secs_f64(seconds).clamp(REPORT_INTERVAL_MIN, REPORT_INTERVAL_MAX)
+}
+
 fn up(message: up::Message) -> Up {
     Up { message: Some(message) }
 }
@@ -379,5 +386,21 @@ fn standing(standing: Standing) -> wire::Standing {
         Standing::Broken => wire::Standing::Broken,
         Standing::Sealed => wire::Standing::Sealed,
         Standing::Asleep => wire::Standing::Asleep,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_reports_are_rare_but_often_enough_for_a_node_to_count_as_alive() {
+        let pauses = [0, 200_000, 10_000_000].map(|bytes| {
+            let mut report = wire::Report::default();
+            report.refusals.push(wire::Refusal::default());
+            report.refusals[0].reason = "x".repeat(bytes);
+            pause_after(&report).as_millis()
+        });
+        assert_eq!(pauses, [10, 100, 500]);
     }
 }

@@ -1022,8 +1022,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "modules-within-pool",
         file: "dataplane/tenant/src/plugin/modules.rs",
-        text: "memory.take(bytes).ok_or(",
-        without: "memory.take(0).ok_or(",
+        text: "share().take(bytes).ok_or(",
+        without: "share().take(0).ok_or(",
         target: "--package tenure-server --lib",
         test: "control::tests::plugins::compiled_modules_count_as_memory_of_each_tenant_that_has_them",
     },

@@ -1,0 +1,122 @@
+//! Order in which the changes of a pass are written, so that the work of one tenant holds up no other.
+//! Guarantees that tenants take turns for the generation, which only one change of a pass can expect, and that events take few
+//! transactions and a bounded number of rows for each tenant.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tenure_control_model::{Change, TenantKey, Write};
+use tenure_types::BootTime;
+
+/// Maximum number of events of a tenant in a window, besides those that belong to a change of rows. Further ones are dropped.
+const EVENTS_MAX: usize = 200;
+const EVENTS_WINDOW: Duration = Duration::from_secs(60);
+
+/// State between two passes.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    /// Tenants that have had a generation, with the number of their last turn. `None` is the platform.
+    last: BTreeMap<Option<TenantKey>, u64>,
+    count: u64,
+    /// Start of the window, and the events of each tenant in it.
+    events: Option<(BootTime, BTreeMap<TenantKey, usize>)>,
+}
+
+impl Turns {
+    /// Returns a key that sorts the tenant first which has waited longest.
+    pub(super) fn rank(&self, tenant: Option<TenantKey>) -> u64 {
+        self.last.get(&tenant).copied().unwrap_or(0)
+    }
+
+    /// Returns the changes of a pass in their order: those that expect the generation, because most others would end it, then the others,
+    /// then one with all mere events.
+    pub(super) fn order(&mut self, changes: Vec<Change>, now: BootTime) -> Vec<Change> {
+        let (events, mut changes): (Vec<_>, Vec<_>) = changes.into_iter().partition(is_only_events);
+        changes.sort_by_cached_key(|change| match expects_generation(change) {
+            true => self.rank(tenant_of(change)),
+            false => u64::MAX,
+        });
+        match changes.first().filter(|change| expects_generation(change)) {
+            Some(first) => {
+                self.count += 1;
+                self.last.insert(tenant_of(first), self.count);
+            }
+            None => self.last.clear(),
+        }
+        self.events
+            .take_if(|(began, _)| now.elapsed_since(*began) >= EVENTS_WINDOW);
+        let (_, counts) = self.events.get_or_insert((now, BTreeMap::new()));
+        let mut has_room = |tenant| {
+            let count = counts.entry(tenant).or_default();
+            *count += 1;
+            *count <= EVENTS_MAX
+        };
+        let events = events
+            .into_iter()
+            .filter(|event| tenant_of(event).is_none_or(&mut has_room));
+        let writes = Vec::from_iter(events.flat_map(|event| event.writes));
+        changes.extend((!writes.is_empty()).then_some(Change { writes }));
+        changes
+    }
+}
+
+pub(super) fn is_only_events(change: &Change) -> bool {
+    (change.writes.iter()).all(|write| matches!(write, Write::AddEvent(_)))
+}
+
+pub(super) fn expects_generation(change: &Change) -> bool {
+    (change.writes.iter()).any(|write| matches!(write, Write::ExpectGeneration(_)))
+}
+
+/// Returns the tenant of a change, which has an operation or an event if it has one.
+fn tenant_of(change: &Change) -> Option<TenantKey> {
+    change.writes.iter().find_map(|write| {
+        if let Write::PutOperation(operation, _) = write {
+            operation.tenant
+        } else if let Write::AddEvent(event) = write {
+            event.tenant
+        } else {
+            None
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_control_model::Event;
+
+    use super::*;
+    use crate::Options;
+    use crate::testing::{observed, world};
+    use crate::view::View;
+
+    fn event(tenant: u8) -> Change {
+        let event = View::of(&world(), &observed(), &Options::default()).event("kind", None, String::new());
+        let tenant = Some(TenantKey::new(tenant.into()));
+        Write::AddEvent(Event { tenant, ..event }).into()
+    }
+
+    #[test]
+    fn tenants_take_turns_for_the_generation_however_many_changes_each_has() {
+        let (mut turns, step) = (Turns::default(), |tenant| {
+            event(tenant).with(Write::ExpectGeneration(7))
+        });
+        let firsts = [(); 4].map(|()| {
+            let other = event(4).with(Write::DeleteRemoval(crate::testing::stream(1)));
+            let changes = vec![other, step(1), step(1), step(2), step(1), step(3)];
+            tenant_of(&turns.order(changes, BootTime::from_nanos(0))[0])
+        });
+        assert_eq!(firsts, [1, 2, 3, 1].map(|tenant| tenant_of(&event(tenant))));
+    }
+
+    #[test]
+    fn the_events_of_a_pass_are_one_change_and_a_tenant_has_a_bounded_number_in_a_minute() {
+        let mut turns = Turns::default();
+        let written = [0, 59, 60].map(|seconds| {
+            let events = std::iter::repeat_n(event(1), 1000).chain([event(2)]).collect();
+            let changes = turns.order(events, BootTime::from_nanos(seconds * 1_000_000_000));
+            Vec::from_iter(changes.iter().map(|change| change.writes.len()))
+        });
+        assert_eq!(written, [[EVENTS_MAX + 1], [1], [EVENTS_MAX + 1]]);
+    }
+}
