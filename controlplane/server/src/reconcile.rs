@@ -41,6 +41,7 @@ mod turns;
 mod upgrades;
 mod usage;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,7 +53,7 @@ use tracing::{debug, info, warn};
 
 pub(crate) use self::failover::fence_after;
 pub(crate) use self::lease::resign;
-use self::turns::{Turns, is_only_events};
+use self::turns::{Turns, expects_generation, is_only_events};
 use crate::metrics::Reconciler;
 use crate::operations::WORKFLOWS;
 use crate::shared::Shared;
@@ -68,6 +69,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause after a pass that failed because of the database.
 const PAUSE_WITHOUT_DATABASE: Duration = Duration::from_secs(1);
+/// Maximum number of changes in one transaction.
+const BATCH_CHANGES_MAX: usize = 128;
 
 /// All reconcilers, and their state between two passes.
 pub(crate) struct Reconcilers {
@@ -294,27 +297,51 @@ impl Leading {
         let mut changes = self.turns.order(changes, view.boot);
         changes.append(&mut self.unwritten);
         let is_done = changes.is_empty();
-        let mut changes = changes.into_iter();
-        while let Some(change) = changes.next() {
-            let applied = async {
-                // Thousands of changes take longer than the lease.
-                if lease.is_due(shared.clock.boot()) {
-                    lease.hold(shared).await?;
-                }
-                apply(shared, change.clone()).await
-            };
-            if let Err(error) = applied.await {
-                // The next pass plans the others again.
-                let rest = std::iter::once(change).chain(changes);
-                self.unwritten = rest.filter(is_only_events).collect();
-                return Err(error);
-            }
-        }
+        self.write_all(shared, changes, lease).await?;
         if !is_done {
             // The next steps depend on the state after these changes.
             shared.wake.notify_one();
         }
         self.recovery.act(shared, view).await
+    }
+
+    /// Writes changes in few transactions, because the next pass waits for all of them. A batch that has a conflict is halved.
+    async fn write_all(
+        &mut self,
+        shared: &Shared,
+        changes: Vec<Change>,
+        lease: &mut lease::Lease,
+    ) -> Result<(), StoreError> {
+        let runs = changes.chunk_by(|one, next| !expects_generation(one) && !expects_generation(next));
+        let mut batches = VecDeque::from_iter(runs.flat_map(|run| run.chunks(BATCH_CHANGES_MAX)));
+        while let Some(batch) = batches.pop_front() {
+            let writes = Vec::from_iter(batch.iter().flat_map(|change| change.writes.iter().cloned()));
+            let applied = async {
+                // Thousands of changes take longer than the lease.
+                if lease.is_due(shared.clock.boot()) {
+                    lease.hold(shared).await?;
+                }
+                apply(shared, Change { writes }).await
+            };
+            match applied.await {
+                Ok(true) if batch.iter().any(Change::changes_what_nodes_host) => {
+                    batches.retain(|later| !later.iter().any(expects_generation));
+                }
+                Ok(false) if batch.len() > 1 => {
+                    let (first, second) = batch.split_at(batch.len() / 2);
+                    batches.push_front(second);
+                    batches.push_front(first);
+                }
+                Ok(_) => {}
+                Err(error) => {
+                    // The next pass plans the others again.
+                    let rest = std::iter::once(batch).chain(batches).flatten();
+                    self.unwritten = rest.filter(|change| is_only_events(change)).cloned().collect();
+                    return Err(error);
+                }
+            }
+        }
+        Ok(())
     }
 }
 

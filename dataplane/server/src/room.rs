@@ -11,14 +11,17 @@ use tenure_types::StreamId;
 #[derive(Debug)]
 pub(crate) struct Room {
     bytes: u64,
-    reservations: Mutex<BTreeMap<StreamId, Reservation>>,
+    /// Each with the number of its claim, while it is held. Later claims have higher numbers.
+    reservations: Mutex<Reservations>,
 }
+
+type Reservations = BTreeMap<StreamId, (Reservation, Option<u64>)>;
 
 /// Memory that a replica needs while it is awake.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reservation {
     pub(crate) bytes: u64,
-    pub(crate) is_held: bool,
+    pub(crate) may_sleep: bool,
 }
 
 impl Room {
@@ -27,9 +30,15 @@ impl Room {
         Self { bytes, reservations }
     }
 
-    /// Sets the reservation of a replica. An existing one keeps its `is_held`.
+    /// Sets the reservation of a replica. A new one that can't sleep is held at once, and an existing one stays held or free.
     pub(crate) fn set(&self, stream: StreamId, wanted: Reservation) {
-        self.lock().entry(stream).or_insert(wanted).bytes = wanted.bytes;
+        let mut all = self.lock();
+        let claim = match all.get(&stream) {
+            Some((known, claim)) if known.may_sleep == wanted.may_sleep => *claim,
+            Some((_, claim)) => claim.map(|_| next_claim(&all)),
+            None => (!wanted.may_sleep).then(|| next_claim(&all)),
+        };
+        all.insert(stream, (wanted, claim));
     }
 
     pub(crate) fn remove(&self, stream: StreamId) {
@@ -39,30 +48,59 @@ impl Room {
     /// Takes the reservation of a replica. Returns false if it doesn't fit.
     pub(crate) fn take(&self, stream: StreamId) -> bool {
         let mut all = self.lock();
-        let Some(own) = all.get(&stream).filter(|own| !own.is_held) else {
+        let Some(&(own, None)) = all.get(&stream) else {
             return true;
         };
-        let held = all.values().filter(|other| other.is_held).map(|other| other.bytes);
-        let fits = held.fold(own.bytes, u64::saturating_add) <= self.bytes;
-        all.entry(stream).and_modify(|own| own.is_held = fits);
+        let fits = held_bytes(all.values()).saturating_add(own.bytes) <= self.bytes;
+        let claim = fits.then(|| next_claim(&all));
+        all.insert(stream, (own, claim));
         fits
     }
 
     /// Returns the sum of the reservations that these replicas hold.
     pub(crate) fn held_bytes<'s>(&self, streams: impl Iterator<Item = &'s StreamId>) -> u64 {
         let all = self.lock();
-        let held = streams.filter_map(|stream| all.get(stream)).filter(|own| own.is_held);
-        held.map(|own| own.bytes).fold(0, u64::saturating_add)
+        held_bytes(streams.filter_map(|stream| all.get(stream)))
+    }
+
+    /// Returns the reservations that are held although they don't fit, in bytes. That happens if the control plane gives memory away while a
+    /// replica wakes into it. Those that can't sleep count first, and then the older ones.
+    pub(crate) fn uncovered(&self) -> BTreeMap<StreamId, u64> {
+        let held = |(stream, (one, claim)): (&StreamId, &(Reservation, Option<u64>))| {
+            Some((one.may_sleep, (*claim)?, *stream, one.bytes))
+        };
+        let mut held = Vec::from_iter(self.lock().iter().filter_map(held));
+        held.sort_unstable();
+        let (mut free_bytes, mut uncovered) = (self.bytes, BTreeMap::new());
+        for (.., stream, bytes) in held {
+            match free_bytes.checked_sub(bytes) {
+                Some(rest) => free_bytes = rest,
+                None => drop(uncovered.insert(stream, bytes)),
+            }
+        }
+        uncovered
     }
 
     /// Frees the reservation of a replica that has fallen asleep.
     pub(crate) fn free(&self, stream: StreamId) {
-        self.lock().entry(stream).and_modify(|own| own.is_held = false);
+        self.lock().entry(stream).and_modify(|(_, claim)| *claim = None);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<StreamId, Reservation>> {
+    fn lock(&self) -> MutexGuard<'_, Reservations> {
         self.reservations.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn held_bytes<'r>(all: impl Iterator<Item = &'r (Reservation, Option<u64>)>) -> u64 {
+    let held = all.filter(|(_, claim)| claim.is_some());
+    held.map(|(one, _)| one.bytes).fold(0, u64::saturating_add)
+}
+
+fn next_claim(all: &Reservations) -> u64 {
+    all.values()
+        .filter_map(|(_, claim)| *claim)
+        .max()
+        .map_or(0, |last| last + 1)
 }
 
 #[cfg(test)]
@@ -74,9 +112,9 @@ mod tests {
         let [fixed, small, large] = [1, 2, 3].map(StreamId::from_bits);
         let room = Room::new(100);
         let replace = |fixed_bytes| {
-            let all = [(fixed, fixed_bytes, true), (small, 30, false), (large, 60, false)];
-            for (stream, bytes, is_held) in all {
-                room.set(stream, Reservation { bytes, is_held });
+            let all = [(fixed, fixed_bytes, false), (small, 30, true), (large, 60, true)];
+            for (stream, bytes, may_sleep) in all {
+                room.set(stream, Reservation { bytes, may_sleep });
             }
         };
         replace(40);
@@ -87,5 +125,19 @@ mod tests {
         assert!(room.take(large) && !room.take(small));
         replace(1000);
         assert!(room.take(fixed) && room.take(large), "what is held stays held");
+    }
+
+    #[test]
+    fn a_replica_that_woke_into_memory_which_was_given_away_is_uncovered_also_if_it_sleeps_no_more() {
+        let [racer, small, placed] = [1, 2, 3].map(StreamId::from_bits);
+        let room = Room::new(100);
+        let set = |stream, bytes, may_sleep| room.set(stream, Reservation { bytes, may_sleep });
+        set(racer, 60, true);
+        set(small, 30, true);
+        assert!(room.take(racer) && room.take(small) && room.uncovered().is_empty());
+        set(placed, 70, false);
+        assert_eq!(room.uncovered(), [(racer, 60)].into());
+        set(racer, 60, false);
+        assert_eq!(room.uncovered(), [(racer, 60)].into());
     }
 }

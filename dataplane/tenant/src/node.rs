@@ -3,14 +3,16 @@
 
 mod users_lease;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::net::UnixStream;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tenure_types::{Address, StreamId};
+use tenure_types::{Address, NodeId, StreamId};
 use tenure_wire::control_v1::{UserChange, UserChanged};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -22,6 +24,10 @@ use crate::messages::{ChangeError, Notice, Notices, Passed, Platform, Protobuf, 
 /// Timeout of a change of users. Longer than the control plane waits for the nodes.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// Maximum number of links to one node that are being opened, and the time after which one that hangs no longer counts.
+const OPENINGS_MAX: usize = 16;
+const TURN_MAX: Duration = Duration::from_millis(250);
+
 /// Node of a tenant. Shared by its workers.
 pub(crate) struct Node {
     pub(crate) notices: Notices,
@@ -29,6 +35,7 @@ pub(crate) struct Node {
     /// Lease without which no client is served.
     pub(crate) users_lease: UsersLease,
     has_login: AtomicBool,
+    openings: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
 }
 
 impl Node {
@@ -38,6 +45,7 @@ impl Node {
             platform: RwLock::default(),
             users_lease: UsersLease::default(),
             has_login: AtomicBool::new(false),
+            openings: Mutex::default(),
         })
     }
 
@@ -65,6 +73,23 @@ impl Node {
             .take()
             .ok_or_else(|| io::Error::other("too many open files"))?;
         Ok((TcpStream::from_std(socket)?, linked.is_open))
+    }
+
+    /// Runs the opening of a link to a node when it has its turn. A cluster of many shards has thousands, which would fill the lobby there.
+    pub(crate) async fn in_turn<T>(&self, node: NodeId, opening: impl Future<Output = T>) -> T {
+        let permits = {
+            let mut all = self.openings.lock().unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(
+                all.entry(node)
+                    .or_insert_with(|| Arc::new(Semaphore::new(OPENINGS_MAX))),
+            )
+        };
+        let (permit, mut opening) = (permits.acquire().await, pin!(opening));
+        if let Ok(opened) = timeout(TURN_MAX, &mut opening).await {
+            return opened;
+        }
+        drop(permit);
+        opening.await
     }
 
     /// Tells the node of the first login.
@@ -112,5 +137,27 @@ impl Node {
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Node").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn few_links_to_a_node_are_opened_at_once_and_those_that_hang_hold_up_no_other_node() {
+        let (node, began) = (Node::new(Arc::new(drop)), Instant::now());
+        let open = |to| {
+            node.in_turn(NodeId::new(to), async {
+                let waited = began.elapsed();
+                sleep(Duration::from_secs(3)).await;
+                waited
+            })
+        };
+        let waits = join_all(std::iter::repeat_n(1, OPENINGS_MAX + 1).chain([2]).map(open)).await;
+        assert_eq!(waits[OPENINGS_MAX - 1..], [Duration::ZERO, TURN_MAX, Duration::ZERO]);
     }
 }

@@ -22,6 +22,7 @@ use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
@@ -169,7 +170,8 @@ async fn keep_links<F: Future<Output = Infallible>>(
 
 /// Announces activity to the other replicas of the cluster. Not retried: a replica that misses it gets the next announcement.
 pub(crate) async fn announce_activity(replica: &Replica) {
-    let tell = async |peer: Peer| drop(peer.call(replica, IN_USE).await);
+    let node = &replica.services.node;
+    let tell = async |peer: Peer| drop(node.in_turn(peer.node, peer.call(replica, IN_USE)).await);
     futures::stream::iter(peers_in(replica, replica.cluster().live_shards()))
         .for_each_concurrent(CALLS_MAX, tell)
         .await;
@@ -266,12 +268,18 @@ impl Peer {
 
     /// Delivers the messages of this peer, and connects again whenever the link breaks. Drops `untried` after the first attempt.
     async fn keep_link(self, here: &Incumbent, warned_at: &Cell<Option<Instant>>, untried: Untried) -> Infallible {
-        let frontend = Rc::clone(&here.get().frontend);
+        let (frontend, node) = (Rc::clone(&here.get().frontend), Arc::clone(&here.get().services.node));
         let (mut backoff, mut broken) = (Backoff::default(), None);
         let mut untried = untried.filter(|_| !self.is_gone(&here.get()));
         loop {
-            let relation = self.relation(&here.get());
-            let opened = timeout(CONNECT_TIMEOUT, self.open(&here.get(), relation)).await;
+            let opening = async {
+                let relation = self.relation(&here.get());
+                (
+                    relation,
+                    timeout(CONNECT_TIMEOUT, self.open(&here.get(), relation)).await,
+                )
+            };
+            let (relation, opened) = node.in_turn(self.node, opening).await;
             drop(untried.take());
             let opened_at = Instant::now();
             let error = match opened.unwrap_or_else(|late| Err(late.into())) {

@@ -1,5 +1,6 @@
 //! Tests of the reconcilers that use the log, with SQLite on a file and a log in memory.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -307,6 +308,24 @@ async fn an_event_survives_a_write_that_fails() {
             [1, 2, 3].map(|node| format!("data-{node} is not responding"))
         );
     }
+}
+
+#[tokio::test]
+async fn many_changes_take_few_transactions_and_a_conflict_loses_only_its_own() {
+    let mut platform = Platform::new(false).await;
+    platform.pass().await;
+    let view = platform.shared.view(std::time::Duration::ZERO).await.unwrap();
+    let event = |_| Change::from(Write::AddEvent(view.event("counted", None, String::new())));
+    let mut changes = Vec::from_iter((0..100).map(event));
+    (changes[40].writes).push(Write::PutTenant(view.tenants[0].clone(), Expect::Absent));
+    let transactions = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&transactions);
+    (platform.faulty_store).fail_if(move |_| counted.fetch_add(1, Ordering::Relaxed) == usize::MAX);
+    let Reconcilers { leading, lease, .. } = &mut platform.reconcilers;
+    let leading = leading.as_mut().unwrap();
+    leading.write_all(&platform.shared, changes, lease).await.unwrap();
+    assert_eq!(platform.event_messages("counted").await.len(), 99);
+    assert!(transactions.load(Ordering::Relaxed) <= 15);
 }
 
 #[tokio::test]

@@ -135,11 +135,11 @@ impl DataNode {
                 };
                 match wanted.entry(stream) {
                     Entry::Vacant(free) => {
-                        let (bytes, is_held) = (
+                        let (bytes, may_sleep) = (
                             layout.reserved_bytes(stream, self.id()),
-                            layout.sleeps_after(stream).is_none(),
+                            layout.sleeps_after(stream).is_some(),
                         );
-                        free.insert((identity, Reservation { bytes, is_held }));
+                        free.insert((identity, Reservation { bytes, may_sleep }));
                     }
                     Entry::Occupied(_) => {
                         let (cluster, shard) = (layout.name.clone(), shard.name.clone());

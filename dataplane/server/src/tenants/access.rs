@@ -14,7 +14,7 @@ use tenure_tenant::forwarded::Header;
 use tenure_tenant::messages::{self, Handshake, Linked, Reply};
 use tenure_types::StreamId;
 use tokio::io::AsyncWriteExt;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::inbox::Inbox;
 use crate::layout::{ClusterLayout, ReplicaLayout};
@@ -27,6 +27,9 @@ const SIGNATURES_MAX: u32 = 8192;
 
 /// Timeout of a connection. The tenant has given up by then.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Minimum interval between the connections of a tenant. Each takes a seat in the lobby of the other node, under the address of this one.
+const CONNECT_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Probes of a silent link. A link sends nothing itself, so only these reveal that the other machine has lost power.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
@@ -88,6 +91,9 @@ impl Inbox {
         mut reply: Reply<Result<Linked, String>>,
     ) {
         let connecting = async {
+            let turn = self.permits.links.acquire().await;
+            sleep(CONNECT_INTERVAL).await;
+            drop(turn);
             let sockets = &self.services.sockets;
             let file = (sockets.files.take(self.tenant, 1))
                 .ok_or_else(|| io::Error::other("the tenant has used up its share of this node's connections"))?;

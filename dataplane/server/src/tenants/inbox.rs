@@ -105,6 +105,7 @@ pub(super) struct Permits {
     pub(super) compilers: Semaphore,
     pub(super) queries: Semaphore,
     pub(super) signatures: Semaphore,
+    pub(super) links: Semaphore,
     tails: Arc<Semaphore>,
     snapshots: Arc<Semaphore>,
     user_changes: Arc<Semaphore>,
@@ -181,6 +182,7 @@ impl Inbox {
                 compilers: Semaphore::new(workers + 1),
                 queries: Semaphore::new(TENANT_QUERIES_MAX),
                 signatures: Semaphore::new(1),
+                links: Semaphore::new(1),
                 tails: Arc::new(Semaphore::new(TAILS_MAX)),
                 snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
                 user_changes: Arc::new(Semaphore::new(USER_CHANGES_MAX * workers)),
@@ -486,6 +488,13 @@ impl Inbox {
     /// Returns the memory that is reserved for its replicas that are awake.
     pub(super) fn reserved_bytes(&self) -> u64 {
         self.services.room.held_bytes(lock(&self.known).replicas.keys())
+    }
+
+    /// Returns the sum of these numbers for the replicas of the process.
+    pub(super) fn sum_of(&self, numbers: &BTreeMap<StreamId, u64>) -> u64 {
+        let known = lock(&self.known);
+        let own = known.replicas.keys().filter_map(|stream| numbers.get(stream));
+        own.copied().fold(0, u64::saturating_add)
     }
 
     pub(super) fn end(&self) -> Option<End> {

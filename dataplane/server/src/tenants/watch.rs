@@ -1,6 +1,6 @@
 //! Watch on the processes of the tenants, as the kernel sees them: for all that no limit within a process counts.
 //! Guarantees that the bounds of each process follow its reservation, and that one beyond them is ended. If the node or its machine lacks
-//! memory, the tenant that is furthest beyond its reservation is ended. One that stays within its reservation is never chosen.
+//! memory, the tenant that is furthest beyond its reservation is ended. One that stays within a reservation for which the node has room is never chosen.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,7 +65,9 @@ impl Tenants {
             return;
         };
         // One that frees its memory is spared only at the cost of one that is far beyond. Every full cache is a little beyond.
+        let uncovered = self.services.room.uncovered();
         let excess = held.iter().map(|((bytes, bounds), link)| {
+            let bytes = bytes.saturating_add(link.inbox.sum_of(&uncovered));
             let lasting_bytes =
                 Some(bytes.saturating_sub(bounds.reserved_bytes)).filter(|bytes| *bytes >= spare_bytes.max(1));
             let excess_bytes = bytes.saturating_sub(link.inbox.reserved_bytes());

@@ -291,6 +291,20 @@ async fn a_tenant_that_keeps_the_memory_of_an_ended_reservation_is_spared_only_f
 }
 
 #[tokio::test]
+async fn a_reservation_for_which_the_node_has_no_room_protects_nobody() {
+    let mut clusters = [of_tenant("blue", 1), of_tenant("red", 2)];
+    (clusters.iter_mut()).for_each(|cluster| cluster.spec.memory_bytes = 1 << 30);
+    let mut options = DataNodeOptions::new(NODE, 1);
+    (options.memory_bytes, options.memory.tenants_bytes_max) = (1536 << 20, 2000 << 20);
+    let (node, launcher) = Watching::start(&World::new(), options, &clusters).await;
+    launcher.child(0).hold(1024 + 10);
+    launcher.child(1).hold(1000);
+    until(async || !failures(&node).is_empty()).await;
+    assert_eq!(failures(&node), "red [0, 0, 1]");
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_machine_that_lacks_memory_for_sockets_resets_clients_however_they_have_come() {
     let (world, cluster) = (World::new(), named("c", 1));
     let [(url, gateway), (forwarded, of_other)] = [(); 2].map(|()| stable(&[&cluster]));
