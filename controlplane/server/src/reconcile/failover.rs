@@ -103,17 +103,29 @@ impl Failover {
 
     /// Writes the known outcomes. An attempt is retained until its outcome is written, so that a failed write loses none.
     async fn write_outcomes(&mut self, shared: &Shared, view: &View) -> Result<(), StoreError> {
-        for attempt in self.unsettled.clone() {
-            let Some(settled) = settled(view, &attempt) else {
-                continue;
-            };
-            let known_outcome = settled.outcome;
-            apply(shared, outcome(view, settled)).await?;
-            if known_outcome != attempt.outcome {
-                shared.metrics.record_failover(known_outcome);
-            }
-            self.unsettled.retain(|other| other.id != attempt.id);
+        let known = |attempt| Some((attempt, settled(view, attempt)?));
+        let known = Vec::from_iter(self.unsettled.iter().filter_map(known));
+        if known.is_empty() {
+            return Ok(());
         }
+        // In one transaction: a tenant whose process ends can have hundreds, and the failovers of others wait for the next pass.
+        let writes = known
+            .iter()
+            .flat_map(|(_, settled)| outcome(view, settled.clone()).writes);
+        apply(
+            shared,
+            Change {
+                writes: writes.collect(),
+            },
+        )
+        .await?;
+        for (_, settled) in known
+            .iter()
+            .filter(|(attempt, settled)| attempt.outcome != settled.outcome)
+        {
+            shared.metrics.record_failover(settled.outcome);
+        }
+        self.unsettled.retain(|attempt| settled(view, attempt).is_none());
         Ok(())
     }
 }
