@@ -11,11 +11,11 @@ use tenure_types::StreamId;
 #[derive(Debug)]
 pub(crate) struct Room {
     bytes: u64,
-    /// Each with the number of its claim, while it is held. Later claims have higher numbers.
+    /// The bytes of each, and while it is held, the number of its claim. That is 0 if it was held from the start, and rises with each wake.
     reservations: Mutex<Reservations>,
 }
 
-type Reservations = BTreeMap<StreamId, (Reservation, Option<u64>)>;
+type Reservations = BTreeMap<StreamId, (u64, Option<u64>)>;
 
 /// Memory that a replica needs while it is awake.
 #[derive(Debug, Clone, Copy)]
@@ -32,13 +32,8 @@ impl Room {
 
     /// Sets the reservation of a replica. A new one that can't sleep is held at once, and an existing one stays held or free.
     pub(crate) fn set(&self, stream: StreamId, wanted: Reservation) {
-        let mut all = self.lock();
-        let claim = match all.get(&stream) {
-            Some((known, claim)) if known.may_sleep == wanted.may_sleep => *claim,
-            Some((_, claim)) => claim.map(|_| next_claim(&all)),
-            None => (!wanted.may_sleep).then(|| next_claim(&all)),
-        };
-        all.insert(stream, (wanted, claim));
+        let claim = (!wanted.may_sleep).then_some(0);
+        self.lock().entry(stream).or_insert((0, claim)).0 = wanted.bytes;
     }
 
     pub(crate) fn remove(&self, stream: StreamId) {
@@ -51,7 +46,7 @@ impl Room {
         let Some(&(own, None)) = all.get(&stream) else {
             return true;
         };
-        let fits = held_bytes(all.values()).saturating_add(own.bytes) <= self.bytes;
+        let fits = held_bytes(all.values()).saturating_add(own) <= self.bytes;
         let claim = fits.then(|| next_claim(&all));
         all.insert(stream, (own, claim));
         fits
@@ -64,15 +59,13 @@ impl Room {
     }
 
     /// Returns the reservations that are held although they don't fit, in bytes. That happens if the control plane gives memory away while a
-    /// replica wakes into it. Those that can't sleep count first, and then the older ones.
+    /// replica wakes into it. Those that have woken last count last.
     pub(crate) fn uncovered(&self) -> BTreeMap<StreamId, u64> {
-        let held = |(stream, (one, claim)): (&StreamId, &(Reservation, Option<u64>))| {
-            Some((one.may_sleep, (*claim)?, *stream, one.bytes))
-        };
+        let held = |(stream, (bytes, claim)): (&StreamId, &(u64, Option<u64>))| Some(((*claim)?, *stream, *bytes));
         let mut held = Vec::from_iter(self.lock().iter().filter_map(held));
         held.sort_unstable();
         let (mut free_bytes, mut uncovered) = (self.bytes, BTreeMap::new());
-        for (.., stream, bytes) in held {
+        for (_, stream, bytes) in held {
             match free_bytes.checked_sub(bytes) {
                 Some(rest) => free_bytes = rest,
                 None => drop(uncovered.insert(stream, bytes)),
@@ -91,16 +84,13 @@ impl Room {
     }
 }
 
-fn held_bytes<'r>(all: impl Iterator<Item = &'r (Reservation, Option<u64>)>) -> u64 {
+fn held_bytes<'r>(all: impl Iterator<Item = &'r (u64, Option<u64>)>) -> u64 {
     let held = all.filter(|(_, claim)| claim.is_some());
-    held.map(|(one, _)| one.bytes).fold(0, u64::saturating_add)
+    held.map(|(bytes, _)| *bytes).fold(0, u64::saturating_add)
 }
 
 fn next_claim(all: &Reservations) -> u64 {
-    all.values()
-        .filter_map(|(_, claim)| *claim)
-        .max()
-        .map_or(0, |last| last + 1)
+    all.values().filter_map(|(_, claim)| *claim).max().unwrap_or(0) + 1
 }
 
 #[cfg(test)]
@@ -134,8 +124,8 @@ mod tests {
         let set = |stream, bytes, may_sleep| room.set(stream, Reservation { bytes, may_sleep });
         set(racer, 60, true);
         set(small, 30, true);
-        assert!(room.take(racer) && room.take(small) && room.uncovered().is_empty());
-        set(placed, 70, false);
+        assert!(room.take(small) && room.take(racer) && room.uncovered().is_empty());
+        set(placed, 40, false);
         assert_eq!(room.uncovered(), [(racer, 60)].into());
         set(racer, 60, false);
         assert_eq!(room.uncovered(), [(racer, 60)].into());

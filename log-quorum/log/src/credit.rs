@@ -5,8 +5,8 @@
 /// highest limit that it has received, even if a new leader, which doesn't know of it, returns a lower one. It only gives credit up
 /// itself, while its writes would hang.
 ///
-/// An owner executes a write only while it has credit left. A single turn may exceed the credit, and an append is never
-/// refused for lack of it.
+/// An owner executes a write only while it has credit left. A single turn may exceed the credit, and no verdict depends on it.
+/// Only the appends of a tenant that is far beyond its quota may be answered as `Busy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize, serde::Deserialize)]
 pub struct Credit {
     limit_bytes: u64,

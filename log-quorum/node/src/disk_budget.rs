@@ -15,6 +15,9 @@ use crate::quota::{self, Retained};
 /// credit granted by earlier leaders, which this one does not know.
 const RESERVED_FRACTION: u64 = 8;
 
+/// Size of the records by which 256 streams may exceed their credit together, one each.
+const LAST_RECORDS_BYTES: u64 = 64 << 20;
+
 /// Shared count of bytes on a node's disk, used or reserved. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct ByteCounter(Arc<AtomicU64>);
@@ -167,6 +170,13 @@ impl DiskBudget {
             self.tenant_bytes_max(),
             self.retained.of(tenant),
         ))
+    }
+
+    /// Whether a tenant has written more beyond its quota than its credit can explain.
+    pub(crate) fn is_overdrawn(&self, tenant: TenantId) -> bool {
+        let credit_bytes = self.cap_bytes / (2 * RESERVED_FRACTION);
+        let overdraft_bytes = credit_bytes.max(LAST_RECORDS_BYTES.min(self.cap_bytes / 4));
+        (self.retained).is_overdrawn(tenant, self.untrimmed_bytes_max(), overdraft_bytes)
     }
 
     /// Whether the tenant will soon reach its quota, or little space is free for any tenant.

@@ -295,6 +295,10 @@ impl Group {
             Err(unknown) => return arrived.responder.unknown(unknown),
         };
         let tenant = match sender.map(|sender| self.note(leadership, stream, sender)) {
+            // No verdict, so an owner that has kept to its credit would lose nothing.
+            Some(Noted::Yes { tenant }) if self.snapshots.budget.is_overdrawn(tenant) => {
+                return arrived.responder.unknown(Unknown::Busy);
+            }
             Some(Noted::Yes { tenant }) => Some(tenant),
             Some(Noted::NoStream) => return self.answer_without_stream(stream, arrived.responder),
             None => self.state.lock().tenant_of(stream),

@@ -9,7 +9,8 @@
 //! switches", 1998).
 //!
 //! A tenant at its quota gets no more credit, but may use the credit that its idle streams already hold. The free part
-//! is larger than that.
+//! is larger than that. Owners keep to their credit themselves, unless somebody has taken them over. So the appends of a
+//! tenant that is [far beyond](Retained::is_overdrawn) its quota are not taken.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -69,9 +70,27 @@ struct Counts {
     /// Bytes of all tenants together.
     all: u64,
     tenants: BTreeMap<TenantId, u64>,
+    /// Tenants that are at their quota, with what they retained when that was first seen.
+    at_quota: BTreeMap<TenantId, u64>,
 }
 
 impl Retained {
+    /// Whether a tenant has written more than `overdraft_bytes` since it reached its quota. There is space for `total_bytes`.
+    pub(crate) fn is_overdrawn(&self, tenant: TenantId, total_bytes: u64, overdraft_bytes: u64) -> bool {
+        let mut counts = self.lock();
+        let own_bytes = counts.tenants.get(&tenant).copied().unwrap_or(0);
+        if own_bytes < tenant_bytes_max(total_bytes, counts.all).max(1) {
+            counts.at_quota.remove(&tenant);
+            return false;
+        }
+        // It may have written through other leaders. No quota is larger than that in an empty log.
+        let reached = own_bytes.min(remaining_bytes(tenant_bytes_max(total_bytes, 0), 0));
+        let reached = *(counts.at_quota.entry(tenant))
+            .and_modify(|before| *before = reached.min(*before))
+            .or_insert(reached);
+        own_bytes - reached > overdraft_bytes
+    }
+
     /// Returns the bytes that all tenants retain together.
     pub(crate) fn all(&self) -> u64 {
         self.lock().all
@@ -111,6 +130,7 @@ impl Counts {
         *bytes = (*bytes + now).saturating_sub(before);
         if *bytes == 0 {
             self.tenants.remove(&tenant);
+            self.at_quota.remove(&tenant);
         }
     }
 }

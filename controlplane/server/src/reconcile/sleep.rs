@@ -59,7 +59,7 @@ fn plan_move(view: &View, node: &Node, replicas: &[&Replica]) -> Option<Change> 
     // One that has only begun to wake may get a refusal next, and must not displace another.
     let is_race = !staying().any(|(_, shard)| {
         let has_room = matches!(standing(shard), Some(Standing::Primary | Standing::Replica));
-        view.can_sleep(shard) && !view.is_asleep(shard) && !has_room
+        !view.is_asleep(shard) && !has_room
     });
     let awake = awake.filter(|_| is_race);
     let inventory = Inventory::counting(view, |node| view.is_alive(node.id), |shard| needed_bytes(view, shard));

@@ -11,6 +11,7 @@ use tenure_types::{NodeId, StreamId, User, access_digest};
 use tenure_wire::control_v1::{UserChange, UserChanged};
 use tonic::Status;
 
+use crate::convert;
 use crate::requests::users::{CHANGE, decide, delete, put};
 use crate::service::{Answer, ApiError, Call, Code, Decision, Input, Origin, Request, Service, truncated};
 use crate::show::NO_KEY;
@@ -112,9 +113,22 @@ fn check_caller(view: &View, cluster: &Cluster, change: &UserChange) -> Result<(
     ))
 }
 
+/// Shortens the detail, which can quote the request. It travels in a header, and one that is too long ends the node's whole connection.
 fn status(error: ApiError) -> Status {
+    let detail = convert::truncated(error.detail);
     match error.code == Code::Invalid || error.code == Code::TooManyUsers {
-        true => Status::invalid_argument(error.detail),
-        false => Status::aborted(error.detail),
+        true => Status::invalid_argument(detail),
+        false => Status::aborted(detail),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_that_quotes_a_long_rule_fits_into_one_frame_of_headers() {
+        let refusal = status(ApiError::new(Code::Invalid, "ü".repeat(100_000)));
+        assert!(percent_encoded(refusal.message()).len() < 16 << 10);
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use prometheus::Registry;
-use tenure_log::{AppendVerdict, CallError, Chain, Credit, Log, Record, StreamPoint, Trim, TrimRefused};
+use tenure_log::{AppendVerdict, CallError, Chain, Credit, Log, Record, StreamPoint, Trim, TrimRefused, Unknown};
 use tenure_log_node::transport::{TcpDial, Transport};
 use tenure_log_node::{Bootstrap, ClientOptions, Member, Profile, QuorumLog};
 use tenure_log_protocol::{RECENT_RECORDS_MAX, RECORD_OVERHEAD_BYTES};
@@ -194,6 +194,29 @@ async fn a_tenant_that_is_never_trimmed_stops_at_its_quota_and_does_not_stop_the
         while (writer.records.len() as u64) < CAP_BYTES / 20_000 {
             writer.write_and_trim(20_000).await;
         }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_tenant_that_ignores_its_credit_is_stopped_until_its_records_are_trimmed() {
+    run(async {
+        let (bootstrap, _nodes) = start_quorum();
+        let mut hostile = Writer::take(client(&bootstrap.members), STREAM).await;
+        while hostile.write(20_000).await {}
+        let stopped = loop {
+            assert!((hostile.records.len() as u64) < CAP_BYTES * 2 / 3 / 20_000);
+            let (prev_lsn, record) = (Lsn::new(hostile.records.len() as u64), hostile.close(20_000));
+            let append = hostile.owner.appending(prev_lsn, vec![record]);
+            match hostile.log.append(append.clone()).await {
+                Err(CallError::Unknown(Unknown::Busy)) => break append,
+                Ok(_) => {}
+                Err(_) => drop(answered(|| hostile.log.append(append.clone())).await),
+            }
+        };
+        hostile.records.pop();
+        hostile.trim(1).await;
+        answered(|| hostile.log.append(stopped.clone())).await;
     })
     .await;
 }

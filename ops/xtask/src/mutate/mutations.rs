@@ -388,6 +388,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "node::tests::gateway::the_connection_of_a_forwarded_stranger_ends_with_a_reset_because_unread_replies_would_hold_up_any_other_end",
     },
     Mutation {
+        name: "overdraft",
+        file: "log-quorum/node/src/quota.rs",
+        text: "own_bytes - reached > overdraft_bytes",
+        without: "own_bytes - reached > overdraft_bytes * 100",
+        target: "--package tenure-log-node --test all",
+        test: "purged_journals::a_tenant_that_ignores_its_credit_is_stopped_until_its_records_are_trimmed",
+    },
+    Mutation {
         name: "spare-memory",
         file: "dataplane/snapshots/src/scheduler.rs",
         text: "const SPARE_DIVISOR: u64 = 8;",
