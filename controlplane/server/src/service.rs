@@ -23,6 +23,7 @@ pub(crate) mod rate;
 mod request;
 mod schema;
 pub(crate) mod sign_in;
+mod thread_time;
 mod token;
 
 use std::sync::Arc;
@@ -45,6 +46,7 @@ pub(crate) use self::idempotency::IdempotencyKey;
 pub(crate) use self::paging::{PAGE_SIZE, PAGE_TOKEN, PAGED, Paging};
 use self::rate::{Account, Caller, Class, too_many};
 pub(crate) use self::request::{Argument, Body, DRY_RUN, Form, IF_MATCH, Reply, Request, Schemas, Scope, Shape};
+use self::thread_time::ThreadTime;
 pub use self::token::{ParseTokenError, Token};
 use crate::shared::Shared;
 use crate::view::{CATCH_UP_MAX, View};
@@ -64,6 +66,10 @@ pub(crate) const MODULES_MAX: usize = 8;
 /// Maximum number of connections to clusters. Each takes a few times the size of its replies.
 const CONNECTIONS_MAX: usize = 64;
 
+/// Maximum number of keys that are looked up at the same time, and the timeout for that permit.
+const AUTHENTICATING_MAX: usize = 2;
+const AUTHENTICATING_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Timeout for a permit to run a request.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -78,6 +84,9 @@ pub(crate) struct Service {
     pub(crate) waiting_callers: CallerPermits,
     /// Running requests of each tenant.
     pub(crate) running_callers: CallerPermits,
+    pub(crate) thread_time: ThreadTime,
+    /// Permits to look up a key. Anybody can ask for that, and the reconcilers need the other connections to the database.
+    authenticating: Semaphore,
     /// Permits for changes.
     pub(crate) changes: Semaphore,
     /// Permit to add up usage. That can take seconds, in which the reconcilers need the other connections to the database.
@@ -126,6 +135,8 @@ impl Service {
             waiting: Semaphore::new(WAITING_MAX),
             waiting_callers: CallerPermits::default(),
             running_callers: CallerPermits::default(),
+            thread_time: ThreadTime::default(),
+            authenticating: Semaphore::new(AUTHENTICATING_MAX),
             changes: Semaphore::new(CHANGES_MAX),
             checks: Semaphore::new(CHECKS_MAX),
             modules: Semaphore::new(MODULES_MAX),
@@ -148,6 +159,11 @@ impl Service {
         }
         let service = Arc::clone(self);
         Ok(Admitted { service, request, key })
+    }
+
+    /// Waits for a permit to look up a key.
+    async fn lookup_permit(&self) -> Result<SemaphorePermit<'_>, ApiError> {
+        acquire(&self.authenticating, AUTHENTICATING_TIMEOUT).await
     }
 
     /// Returns the current view.
@@ -201,7 +217,7 @@ impl Admitted {
             } else {
                 self.running_permit().await?
             };
-            return (self.request.run)(&call).await;
+            return self.charged(async { (self.request.run)(&call).await }).await;
         }
         let of_operation = origin.operation.and_then(|id| view.operation(id)?.tenant);
         let audit = Audit::of(
@@ -245,7 +261,7 @@ impl Admitted {
         // A tenant can make its cluster slow.
         let permits = (!self.request.waits_for_cluster).then_some((running, changing));
         let call = service.view().await.map(|view| self.call(tenant, input, view));
-        let outcome = async { call.as_ref().map_err(ApiError::clone)?.run_once().await }.await;
+        let outcome = (self.charged(async { call.as_ref().map_err(ApiError::clone)?.run_once().await })).await;
         audit.complete(shared, &outcome).await;
         // Without the permits: a tenant can make its nodes slow.
         drop(permits);
@@ -259,12 +275,27 @@ impl Admitted {
     /// than others, so their rate alone would not keep a tenant from taking all of that. The last permit is for its admins.
     async fn running_permit(&self) -> Result<Option<CallerPermit<'_>>, ApiError> {
         let Some(tenant) = self.key.tenant else { return Ok(None) };
-        let is_admin = Account::of(&self.key, self.request).class == Class::Admin;
-        let permits_max = RUNNING_PER_TENANT_MAX - usize::from(!is_admin);
-        let permit = (self.service.running_callers).wait(Caller::Tenant(tenant), permits_max);
+        let (service, account) = (&self.service, Account::of(&self.key, self.request));
+        let permits_max = RUNNING_PER_TENANT_MAX - usize::from(account.class != Class::Admin);
+        let permit = async {
+            let permit = service.running_callers.wait(Caller::Tenant(tenant), permits_max).await;
+            service.thread_time.until_paid(account).await;
+            permit
+        };
         let permit = tokio::time::timeout(PERMIT_TIMEOUT, permit).await;
-        let too_many = |_| too_many(Duration::ZERO, "other requests of this tenant are still running");
+        let too_many = |_| {
+            too_many(
+                Duration::ZERO,
+                "other requests of this tenant are still running, or have used up its time",
+            )
+        };
         permit.map(Some).map_err(too_many)
+    }
+
+    /// Runs the work of the request, and charges its account for that.
+    async fn charged<T>(&self, work: impl Future<Output = T>) -> T {
+        let account = Account::of(&self.key, self.request);
+        self.service.thread_time.charged(account, work).await
     }
 
     fn call(&self, tenant: Option<Tenant>, input: Input, view: View) -> Call {

@@ -27,7 +27,7 @@ use futures::FutureExt;
 use prometheus::Registry;
 use tenure_lobby::Lobby;
 use tenure_log::{EngineVersion, Log};
-use tenure_ownership::ENGINE_VERSION;
+use tenure_ownership::{ENGINE_VERSION, Standing};
 use tenure_tenant::forwarded::ForwarderId;
 use tenure_tenant::messages::{LogLine, ReplicaReport, Settings};
 use tenure_tenant::observe::observe_all;
@@ -323,12 +323,21 @@ impl DataNode {
 
     /// Returns the reports of its replicas, by stream. Replicas are included until their removal is complete, or their worker is stuck.
     pub fn report(&self) -> Vec<ReplicaReport> {
-        self.reports().list()
+        self.counting_room(self.reports().list())
+    }
+
+    /// Lets no replica count as asleep that holds its memory, whatever its tenant says. The control plane would give that away.
+    fn counting_room(&self, mut reports: Vec<ReplicaReport>) -> Vec<ReplicaReport> {
+        for report in reports.iter_mut().filter(|report| report.standing == Standing::Asleep) {
+            report.is_waking |= self.tenants.services.room.is_held(report.stream);
+        }
+        reports
     }
 
     /// Returns the reports that may have changed since the last call, and the streams whose replicas may be gone.
     pub(crate) fn take_news(&self) -> (Vec<ReplicaReport>, Vec<StreamId>) {
-        self.reports().take_news()
+        let (reports, gone) = self.reports().take_news();
+        (self.counting_room(reports), gone)
     }
 
     /// Registers the metrics of its shards and plugins. Shards show their last measurements, see [`Measurer::measure`].

@@ -104,6 +104,18 @@ impl Reports {
         all.dormant.extend(after.map(|report| (stream, report)));
     }
 
+    /// Whether a replica has a report.
+    pub(crate) fn has(&self, stream: StreamId) -> bool {
+        let all = self.lock();
+        all.running.contains_key(&stream) || all.dormant.contains_key(&stream)
+    }
+
+    /// Has the report of a replica sent again, because it has taken or freed its memory.
+    pub(crate) fn repeat(&self, stream: StreamId) {
+        self.lock().changed.insert(stream);
+        self.notify();
+    }
+
     /// Notifies the receivers of a change.
     fn notify(&self) {
         self.changed.send_replace(());

@@ -52,6 +52,10 @@ impl Room {
         fits
     }
 
+    pub(crate) fn is_held(&self, stream: StreamId) -> bool {
+        self.lock().get(&stream).is_some_and(|(_, claim)| claim.is_some())
+    }
+
     /// Returns the sum of the reservations that these replicas hold.
     pub(crate) fn held_bytes<'s>(&self, streams: impl Iterator<Item = &'s StreamId>) -> u64 {
         let all = self.lock();

@@ -89,7 +89,8 @@ impl Service {
         self.wins(Write::DeleteSignIn(session.sha256()).into()).await.map(drop)
     }
 
-    async fn key_of(&self, secret_sha256: [u8; 32], is_link: bool) -> Result<Option<ApiKey>, StoreError> {
+    async fn key_of(&self, secret_sha256: [u8; 32], is_link: bool) -> Result<Option<ApiKey>, ApiError> {
+        let _permit = self.lookup_permit().await?;
         let (store, now) = (&self.shared.store, self.shared.now());
         match store.sign_in(secret_sha256).await? {
             Some(row) if row.is_link == is_link && row.expires_at > now => {

@@ -48,6 +48,12 @@ const FREEING_PER_GIB: Duration = Duration::from_secs(4);
 /// Maximum number of readers of the log that a tenant has. A replica has one, and up to seven while log nodes are slow.
 const TAILS_MAX: usize = 1024;
 
+/// Maximum number of readers of a stream, besides one for each replica of its cluster. Each gets a copy of every record.
+const SPARE_TAILS_MAX: usize = 16;
+
+/// Maximum number of batches that are on their way to the readers of a tenant which are new or behind.
+const BATCHES_MAX: usize = 8;
+
 /// Maximum number of snapshots that are sent to a tenant. They take up to five eighths of the node's transfers.
 const SNAPSHOTS_MAX: usize = 8;
 
@@ -106,6 +112,7 @@ pub(super) struct Permits {
     pub(super) queries: Semaphore,
     pub(super) signatures: Semaphore,
     pub(super) links: Semaphore,
+    pub(super) batches: Semaphore,
     tails: Arc<Semaphore>,
     snapshots: Arc<Semaphore>,
     user_changes: Arc<Semaphore>,
@@ -118,6 +125,8 @@ struct Known {
     replicas: BTreeMap<StreamId, Granted>,
     /// Streams of all layouts that it was given. It may read them: a stream never goes to another tenant.
     readable: BTreeSet<StreamId>,
+    /// Each has a reference for each reader of its stream.
+    readers: BTreeMap<StreamId, Weak<()>>,
     plugins: BTreeMap<PluginId, Weak<Attached>>,
     keys: Keys,
     renewals: Vec<Renewal>,
@@ -183,6 +192,7 @@ impl Inbox {
                 queries: Semaphore::new(TENANT_QUERIES_MAX),
                 signatures: Semaphore::new(1),
                 links: Semaphore::new(1),
+                batches: Semaphore::new(BATCHES_MAX),
                 tails: Arc::new(Semaphore::new(TAILS_MAX)),
                 snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
                 user_changes: Arc::new(Semaphore::new(USER_CHANGES_MAX * workers)),
@@ -201,6 +211,7 @@ impl Inbox {
             Notice::Reports { reports, mut gone } => {
                 // The report of a removed replica stays until its memory is free: see `revoke`.
                 gone.retain(|stream| (known.replicas.get(stream)).is_some_and(|own| own.removal_ticks.is_none()));
+                gone.retain(|stream| !services.room.is_held(*stream));
                 let reports = reports.into_iter().filter_map(|report| known.checked(report));
                 services.reports.replace(reports.collect(), gone);
             }
@@ -240,9 +251,12 @@ impl Inbox {
             }
             Notice::PollWithin(stream, pause) => self.watcher.poll_within(stream, pause),
             Notice::Tail(stream, from, reply) if known.readable.contains(&stream) => {
-                let inbox = Arc::clone(self);
-                let serve = move |socket| log_calls::send_tail(inbox, stream, from, socket);
-                self.serve_socket(&self.process.for_log, &self.permits.tails, reply, serve);
+                if let Some(counted) = known.count_reader(stream) {
+                    let inbox = Arc::clone(self);
+                    let serve =
+                        async move |socket| (log_calls::send_tail(inbox, stream, from, socket).await, counted).0;
+                    self.serve_socket(&self.process.for_log, &self.permits.tails, reply, serve);
+                }
             }
             Notice::ReadSnapshot(stream, reply) if known.readable.contains(&stream) => {
                 if let Some(serve) = self.process.snapshots.clone() {
@@ -256,9 +270,18 @@ impl Inbox {
             Notice::ScriptCompiled(result) => services.compilers.count(result),
             Notice::TakeRoom(stream, reply) if known.has(stream) => {
                 self.needed.notify_one();
-                reply.send(services.room.take(stream));
+                // Without a report, the control plane would not learn of it.
+                let has_room =
+                    services.room.is_held(stream) || services.reports.has(stream) && services.room.take(stream);
+                if has_room {
+                    services.reports.repeat(stream);
+                }
+                reply.send(has_room);
             }
-            Notice::FreeRoom(stream) if known.may_sleep(stream) => services.room.free(stream),
+            Notice::FreeRoom(stream) if known.may_sleep(stream) => {
+                services.room.free(stream);
+                services.reports.repeat(stream);
+            }
             Notice::ChangeUsers(change, reply) if known.has(StreamId::from_bits(change.0.stream)) => {
                 let permit = Arc::clone(&self.permits.user_changes).try_acquire_owned();
                 if permit.is_ok() && change.0.encoded_len() <= USER_CHANGE_BYTES_MAX {
@@ -528,6 +551,20 @@ impl Known {
     fn checked(&self, report: ReplicaReport) -> Option<ReplicaReport> {
         let cluster = &self.replicas.get(&report.stream)?.cluster;
         Some(report.confined_to(cluster))
+    }
+
+    /// Counts a reader of a stream until the result is dropped. `None` if the stream has too many.
+    fn count_reader(&mut self, stream: StreamId) -> Option<Arc<()>> {
+        self.readers.retain(|_, readers| readers.strong_count() > 0);
+        let is_of_cluster = |granted: &&Granted| granted.cluster.shard(stream).is_some();
+        let readers = self.readers.entry(stream).or_default();
+        let surplus = readers.strong_count().checked_sub(SPARE_TAILS_MAX);
+        if surplus.is_some_and(|surplus| surplus >= self.replicas.values().filter(is_of_cluster).count()) {
+            return None;
+        }
+        let counted = readers.upgrade().unwrap_or_default();
+        *readers = Arc::downgrade(&counted);
+        Some(counted)
     }
 
     /// Returns a plugin of the tenant, unless it was detached.

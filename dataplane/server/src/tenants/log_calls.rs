@@ -3,17 +3,20 @@
 //! thread of that client, so a write passes no further thread.
 
 use std::os::unix::net::UnixStream;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::{BoxStream, FuturesUnordered};
+use futures::stream::{self, BoxStream, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use serde::Serialize;
 use tenure_channel::{Closed, Trust};
-use tenure_log::{APPEND_PAYLOAD_BYTES_MAX, Log, Nomination, Unknown};
+use tenure_log::{APPEND_PAYLOAD_BYTES_MAX, Log, Nomination, TailBatch, Unknown};
 use tenure_tenant::messages::{LogCall, Reply, Tailed};
 use tenure_types::{Lsn, StreamId};
+use tokio::time::timeout;
 
 use super::inbox::Inbox;
 
@@ -24,6 +27,11 @@ const TRUST: Trust = Trust::None {
 
 /// Maximum number of calls of a worker in flight, other than appends, which the client limits by tenant. More are answered as `Busy`.
 const OTHER_CALLS_MAX: usize = 512;
+
+/// Times for which a request for a batch holds up others of its tenant. A new reader gets none while its stream is idle, and one that is
+/// behind gets none from a log node that hangs.
+const FIRST_BATCH_TURN: Duration = Duration::from_millis(10);
+const BEHIND_TURN: Duration = Duration::from_millis(250);
 
 /// Call in flight, which ends with its answer.
 type Pending = BoxFuture<'static, ()>;
@@ -118,12 +126,30 @@ impl Drop for Unread<'_> {
     }
 }
 
+/// Waits for a batch. With a `turn`, that begins when the tenant has a permit, and holds it for this time at most.
+async fn in_turn<T>(inbox: &Inbox, turn: Option<Duration>, batch: impl Future<Output = T>) -> T {
+    let mut batch = pin!(batch);
+    if let Some(turn) = turn {
+        let _permit = inbox.permits.batches.acquire().await;
+        if let Ok(batch) = timeout(turn, &mut batch).await {
+            return batch;
+        }
+    }
+    batch.await
+}
+
 /// Sends batches until the tenant closes the socket. Takes the next one only when the socket has taken the one before.
 pub(super) async fn send_tail(inbox: Arc<Inbox>, stream: StreamId, from: Lsn, socket: UnixStream) {
-    let mut tail = inbox.process.log.tail(stream, from);
     let (batches, mut nothing) = tenure_channel::open::<Tailed, ()>(socket, Trust::None { frame_bytes_max: 0 });
     let sending = async {
-        while let Some(batch) = tail.next().await {
+        // Opening a reader requests its first batch.
+        let mut tail = stream::once(async { inbox.process.log.tail(stream, from) })
+            .flatten()
+            .boxed();
+        let mut turn = Some(FIRST_BATCH_TURN);
+        while let Some(batch) = in_turn(&inbox, turn, tail.next()).await {
+            let is_behind = |batch: &TailBatch| batch.numbered().last().is_some_and(|(lsn, _)| lsn < batch.tail);
+            turn = batch.as_ref().is_ok_and(is_behind).then_some(BEHIND_TURN);
             batches.send(batch);
             let unread = Unread(&inbox.unread_bytes, batches.backlog_bytes() as u64);
             unread.0.fetch_add(unread.1, Ordering::Relaxed);

@@ -11,7 +11,7 @@ use tenure_control_model::Role;
 use super::platform::{PASSWORD, TestPlatform};
 use crate::service::CHANGES_MAX;
 use crate::service::concurrency::{RUNNING_PER_TENANT_MAX, WAITING_PER_CALLER_MAX};
-use crate::service::rate::Caller;
+use crate::service::rate::{Account, Caller};
 
 #[tokio::test]
 async fn a_change_without_a_permit_is_refused() {
@@ -101,6 +101,28 @@ async fn the_requests_of_a_tenant_wait_for_its_own_and_delay_no_others() {
         drop(running);
     };
     assert_eq!(tokio::join!(send("GET", "/v1/whoami", &token), meanwhile).0.status, 200);
+}
+
+#[tokio::test]
+async fn a_tenant_whose_requests_have_used_up_its_time_on_the_thread_waits_and_delays_no_others() {
+    let platform = TestPlatform::new().await;
+    let (busy, other) = (platform.tenant("busy").await, platform.tenant("other").await);
+    let (token, of_other) = (
+        platform.key(Some(busy), Role::Owner).await,
+        platform.key(Some(other), Role::Owner).await,
+    );
+    let service = &platform.rest.service;
+    let key = service.authenticate(token.parse().ok(), None).await.unwrap();
+    let account = Account::of(&key, &crate::requests::users::CHANGE);
+    service.thread_time.charge(account, Duration::from_secs(100));
+    let status = async |token| {
+        platform
+            .send("GET", "/v1/whoami", token, &[], None)
+            .await
+            .status
+            .as_u16()
+    };
+    assert_eq!(tokio::join!(status(&token), status(&of_other)), (429, 200));
 }
 
 #[tokio::test]

@@ -489,6 +489,37 @@ async fn records_that_a_tenant_leaves_unread_count_as_its_memory() {
 }
 
 #[tokio::test]
+async fn a_stream_has_a_limited_number_of_readers() {
+    let attack = Attack::begin().await;
+    attack.create().await;
+    let open = || attack.ask(|reply| Notice::Tail(attack.red.shards[0].stream, Lsn::FIRST, reply));
+    let mut readers = Vec::from_iter(join_all([(); 100].map(|()| open())).await.into_iter().flatten());
+    assert_eq!(readers.len(), 17);
+    readers.pop();
+    until(async || open().await.is_some()).await;
+}
+
+#[tokio::test]
+async fn a_replica_that_holds_its_memory_can_neither_count_as_asleep_nor_hide() {
+    let attack = Attack::begin().await;
+    let stream = attack.red.shards[0].stream;
+    let reports = vec![ReplicaReport::dormant(stream, Incarnation::new(9).unwrap(), 0)];
+    let gone = vec![stream];
+    attack.notices.send(Notice::Reports {
+        reports,
+        gone: Vec::new(),
+    });
+    attack.notices.send(Notice::Reports {
+        reports: Vec::new(),
+        gone,
+    });
+    attack.settle().await;
+    for reports in [attack.node.report(), attack.node.take_news().0] {
+        assert!(reports.iter().any(|report| report.stream == stream && report.is_waking));
+    }
+}
+
+#[tokio::test]
 async fn a_tenant_has_a_limited_number_of_series_of_metrics() {
     let mut attack = Attack::begin().await;
     let neighbour = attack.measure(Vec::new()).await.remove(1).workers.remove(0).unwrap();
