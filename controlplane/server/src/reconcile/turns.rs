@@ -2,15 +2,15 @@
 //! Guarantees that tenants take turns for the generation, which only one change of a pass can expect, and that events take few
 //! transactions and a bounded number of rows for each tenant.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tenure_control_model::{Change, TenantKey, Write};
+use tenure_control_model::{Change, ClusterId, ShardId, TenantKey, Write};
 use tenure_types::BootTime;
 
-/// Maximum number of events of a tenant in a window, besides those that belong to a change of rows. Further ones are dropped.
-const EVENTS_MAX: usize = 200;
-const EVENTS_WINDOW: Duration = Duration::from_secs(60);
+/// Maximum number of events of a tenant in a window. Further ones are dropped.
+const EVENTS_MAX: usize = 2000;
+const EVENTS_WINDOW: Duration = Duration::from_secs(600);
 
 /// State between two passes.
 #[derive(Debug, Default)]
@@ -36,6 +36,16 @@ impl Turns {
             true => self.rank(tenant_of(change)),
             false => u64::MAX,
         });
+        // The second change of a row would have a conflict, which splits its batch. The next pass plans it again.
+        let mut changed = BTreeSet::new();
+        changes.retain(|change| {
+            let rows = BTreeSet::from_iter(change.writes.iter().filter_map(row_of));
+            let is_first = changed.is_disjoint(&rows);
+            if is_first && !expects_generation(change) {
+                changed.extend(rows);
+            }
+            is_first
+        });
         match changes.first().filter(|change| expects_generation(change)) {
             Some(first) => {
                 self.count += 1;
@@ -51,11 +61,12 @@ impl Turns {
             *count += 1;
             *count <= EVENTS_MAX
         };
-        let events = events
-            .into_iter()
-            .filter(|event| tenant_of(event).is_none_or(&mut has_room));
-        let writes = Vec::from_iter(events.flat_map(|event| event.writes));
-        changes.extend((!writes.is_empty()).then_some(Change { writes }));
+        let writes = Vec::from_iter(events.into_iter().flat_map(|event| event.writes));
+        changes.push(Change { writes });
+        for Change { writes } in &mut changes {
+            writes.retain(|write| !matches!(write, Write::AddEvent(event) if !event.tenant.is_none_or(&mut has_room)));
+        }
+        changes.retain(|change| !change.writes.is_empty());
         changes
     }
 }
@@ -66,6 +77,17 @@ pub(super) fn is_only_events(change: &Change) -> bool {
 
 pub(super) fn expects_generation(change: &Change) -> bool {
     (change.writes.iter()).any(|write| matches!(write, Write::ExpectGeneration(_)))
+}
+
+/// Returns the row that a write replaces, if several reconcilers change those of its kind.
+fn row_of(write: &Write) -> Option<(ClusterId, Option<ShardId>)> {
+    if let Write::PutShard(shard, _) = write {
+        Some((shard.cluster, Some(shard.id)))
+    } else if let Write::PutCluster(cluster, _) = write {
+        Some((cluster.id, None))
+    } else {
+        None
+    }
 }
 
 /// Returns the tenant of a change, which has an operation or an event if it has one.
@@ -110,10 +132,19 @@ mod tests {
     }
 
     #[test]
-    fn the_events_of_a_pass_are_one_change_and_a_tenant_has_a_bounded_number_in_a_minute() {
+    fn a_pass_changes_a_shard_only_once() {
+        let changes = [0, 1, 0].map(|index| Change::from(Write::shard(world().shards[index].clone())));
+        let ordered = Turns::default().order(changes.to_vec(), BootTime::from_nanos(0));
+        assert_eq!(ordered, changes[..2]);
+    }
+
+    #[test]
+    fn the_events_of_a_pass_are_one_change_and_a_tenant_has_a_bounded_number_in_a_window() {
         let mut turns = Turns::default();
-        let written = [0, 59, 60].map(|seconds| {
-            let events = std::iter::repeat_n(event(1), 1000).chain([event(2)]).collect();
+        let written = [0, 599, 600].map(|seconds| {
+            let events = std::iter::repeat_n(event(1), EVENTS_MAX + 1)
+                .chain([event(2)])
+                .collect();
             let changes = turns.order(events, BootTime::from_nanos(seconds * 1_000_000_000));
             Vec::from_iter(changes.iter().map(|change| change.writes.len()))
         });
