@@ -347,7 +347,11 @@ fn named<'c>(call: &Call, cluster: &'c Cluster) -> Result<&'c User, ApiError> {
 }
 
 fn store(view: &View, before: &Cluster, user: User, status: u16) -> Result<Decision, ApiError> {
-    let (answer, mut after) = (Answer::json(status, &show::user(&user, view.now))?, before.clone());
+    let (mut shown, mut after) = (show::user(&user, view.now), before.clone());
+    let answer = Answer::json(status, &shown)?.if_large_remembered_as(|| {
+        shown.rules.clear();
+        shown
+    })?;
     put(&mut after, user);
     decide(view, before, after, answer)
 }

@@ -83,6 +83,9 @@ async fn file(uri: Uri, headers: HeaderMap) -> Result<Response, ApiError> {
     )
 }
 
+/// Maximum size of the body with a link, which has 43 characters.
+const SIGN_IN_BYTES_MAX: usize = 256;
+
 async fn sign_in(State(rest): State<Rest>, request: Request) -> Result<Response, ApiError> {
     #[derive(Deserialize, utoipa::ToSchema)]
     struct SignIn {
@@ -90,6 +93,11 @@ async fn sign_in(State(rest): State<Rest>, request: Request) -> Result<Response,
     }
     let (parts, body) = request.into_parts();
     let body = read_body(&parts.headers, Body::Empty, body, BODY_TIME_MAX).await?;
+    // Anybody can send this, so its parsing must be cheap.
+    if body.len() > SIGN_IN_BYTES_MAX {
+        let detail = format!("the body may have at most {SIGN_IN_BYTES_MAX} bytes");
+        return Err(ApiError::new(Code::TooLarge, detail));
+    }
     let SignIn { link } = body::read(&body, Body::Json(Shape::of::<SignIn>()))?;
     let session = rest.service.sign_in(&link, source_of(&parts)).await?;
     let cookie = set_cookie(&parts, &session, SESSION_LIFETIME.as_secs());

@@ -57,6 +57,14 @@ impl Answer {
         let remembered = Some(to_json(body)?);
         Ok(Self { remembered, ..self })
     }
+
+    /// Like [`Self::remembered_as`], for a body of more than 16 KiB. A tenant could otherwise fill the database.
+    pub(crate) fn if_large_remembered_as<T: Serialize>(self, smaller: impl FnOnce() -> T) -> Result<Self, ApiError> {
+        match self.body.len() > 16 << 10 {
+            true => self.remembered_as(&smaller()),
+            false => Ok(self),
+        }
+    }
 }
 
 impl fmt::Debug for Answer {

@@ -6,17 +6,12 @@ use tenure_admin::{ClusterChange, Move, Moves};
 use tenure_control_model::{Change, ClusterId, Expect, Operation, World, Write, check_ports};
 use tenure_control_store::StoreError;
 
-use super::answer::to_json;
 use super::{Answer, ApiError, Call, Code, DRY_RUN};
 use crate::show;
 use crate::view::View;
 
 /// Maximum number of attempts to plan and write a change.
 const ATTEMPTS_MAX: usize = 8;
-
-/// Size of a response from which it is stored without its shards, users and authorities for an idempotency key. A tenant could
-/// otherwise fill the database.
-const REMEMBERED_BYTES_MAX: usize = 16 << 10;
 
 /// Planned change, and its response.
 #[derive(Debug)]
@@ -58,13 +53,13 @@ impl Decision {
             operation: operation.map(|operation| show::operation(view, operation)),
             shards: show::shards(view, cluster),
         };
-        let mut answer = Answer::json(if operation.is_some() { 202 } else { 200 }, &body)?;
-        if answer.body.len() > REMEMBERED_BYTES_MAX {
-            body.shards.clear();
-            body.cluster.users.clear();
-            body.cluster.client_certificates = None;
-            answer.remembered = Some(to_json(&body)?);
-        }
+        let answer =
+            Answer::json(if operation.is_some() { 202 } else { 200 }, &body)?.if_large_remembered_as(|| {
+                body.shards.clear();
+                body.cluster.users.clear();
+                body.cluster.client_certificates = None;
+                body
+            })?;
         Ok(Self { change, answer })
     }
 }

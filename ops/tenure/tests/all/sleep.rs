@@ -228,8 +228,13 @@ async fn a_cluster_whose_memory_was_given_away_moves_to_wake() {
     let alone = ["--mode", "standalone", "--replicas", "0"];
     let sleeper = plane.shell.create("sleeper", &[&SLEEPY[..], &alone].concat());
     let () = sleeper.at_url().await.set("k", "v").await.unwrap();
-    asleep(&plane, "sleeper").await;
-    plane.shell.create("neighbour", &alone);
+    // The control plane may still show an earlier sleep, and learn of the write only now.
+    released(&plane, &plane.shard("sleeper").stream).await;
+    let create = [&["cluster", "create", "neighbour", "--wait"][..], &alone].concat();
+    until_true("its memory is given away", async || {
+        plane.shell.run(&create).code == Some(0)
+    })
+    .await;
 
     // The connection ends when the cluster has moved, and libraries then repeat the command.
     let reading = until("the key is read", async || {

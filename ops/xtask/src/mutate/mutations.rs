@@ -422,8 +422,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "wake-needs-room",
         file: "dataplane/server/src/room.rs",
-        text: "u64::saturating_add) <= self.bytes;",
-        without: "u64::saturating_add) <= self.bytes || self.bytes > 0;",
+        text: "saturating_add(own) <= self.bytes;",
+        without: "saturating_add(own) <= self.bytes || self.bytes > 0;",
         target: "--package tenure-server --lib",
         test: "node::tests::tenants::a_replica_wakes_only_when_another_tenant_has_left_its_room",
     },

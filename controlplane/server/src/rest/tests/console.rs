@@ -81,6 +81,11 @@ async fn every_file_and_page_has_the_content_security_policy() {
 }
 
 #[tokio::test]
+async fn a_stranger_cannot_have_a_large_body_parsed() {
+    assert_eq!(open(&TestPlatform::new().await, &"x".repeat(256)).await.status, 413);
+}
+
+#[tokio::test]
 async fn a_link_signs_in_once_and_only_for_half_an_hour() {
     let platform = TestPlatform::new().await;
     let (first, second) = (

@@ -232,3 +232,18 @@ async fn the_users_of_a_tenant_have_a_limit_that_never_prevents_a_revocation() {
     assert_eq!(platform.delete(&format!("{USERS}/0")).await.status, 204);
     assert_eq!(create(name, 15).await.status, 201);
 }
+
+#[tokio::test]
+async fn a_large_user_is_stored_for_a_retry_without_its_rules() {
+    let platform = TestPlatform::new().await;
+    confirming_shop(&platform).await;
+    let rules = Vec::from_iter((0..200).map(|number| format!("~{number:0100}"))).join(" ");
+    let (user, key) = (
+        json!({"name": "ann", "rules": rules, "password": PASSWORD}),
+        [("idempotency-key", "one")],
+    );
+    for is_whole in [true, false] {
+        let created = platform.post_with(USERS, &key, &user).await;
+        assert_eq!((created.is(), created.body["rules"] != ""), ((201, ""), is_whole));
+    }
+}
