@@ -25,6 +25,7 @@ use axum::extract::State;
 use axum::http::header;
 use axum::routing::{self, MethodFilter};
 use axum::{Router, middleware};
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 pub use self::connection::Bounds;
@@ -40,9 +41,12 @@ struct Rest {
     /// Turn to send a response that no rate limit has admitted.
     strangers: Arc<Semaphore>,
     unsent: unsent::Unsent,
+    /// Runtime for the handlers. They hold connections to the database, which the reconcilers need, so nothing else may keep it busy.
+    handlers: Handle,
 }
 
 /// Returns the REST API as a router. [`serve_rest`] puts it on a socket; otherwise the addresses of callers are unknown.
+/// Its handlers run on the current runtime, wherever it is served.
 pub fn router(shared: Shared) -> Router {
     router_of(rest(shared))
 }
@@ -52,6 +56,7 @@ fn rest(shared: Shared) -> Rest {
         service: Service::new(shared),
         strangers: Arc::new(Semaphore::new(1)),
         unsent: unsent::Unsent::default(),
+        handlers: Handle::current(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Starts and stops the servers and background tasks of a control plane.
 //! Guarantees that a failed part ends the whole process, so that no part is missing unnoticed, and that a stop
-//! completes the requests in flight in bounded time. The REST API has its own thread, so that no flood of requests
-//! makes nodes look lost. The caller provides ports, files, clocks and signals.
+//! completes the requests in flight in bounded time. The REST API has one thread for its connections and one for its
+//! handlers, so that no flood of requests makes nodes look lost. The caller provides ports, files, clocks and signals.
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -302,7 +302,10 @@ fn serve_api(
     let tls = server_config(face)?;
     let serving = spawn_blocking(move || {
         let runtime = Builder::new_current_thread().enable_all().build();
-        let served = serve_rest(listener, tls, router(shared), Bounds::default(), stop);
+        let handlers = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let handlers = handlers.map_err(RunError::Thread)?;
+        let router = handlers.block_on(async { router(shared) });
+        let served = serve_rest(listener, tls, router, Bounds::default(), stop);
         let served = runtime.map_err(RunError::Thread)?.block_on(served);
         served.map_err(RunError::Rest)
     });

@@ -26,10 +26,12 @@ pub(crate) mod sign_in;
 mod thread_time;
 mod token;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_control_model::{ApiKey, OperationId, Tenant, World};
+use tenure_lobby::Network;
 use tenure_types::BootTime;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
@@ -39,7 +41,9 @@ pub(crate) use self::answer::Answer;
 use self::audit::Audit;
 pub(crate) use self::audit::truncated;
 pub(crate) use self::call::{Call, Input};
-use self::concurrency::{CallerPermit, CallerPermits, MODULES_PER_CALLER_MAX, RUNNING_PER_TENANT_MAX, acquire};
+use self::concurrency::{
+    CallerPermit, CallerPermits, InTurns, MODULES_PER_CALLER_MAX, RUNNING_PER_TENANT_MAX, acquire,
+};
 pub(crate) use self::decide::Decision;
 pub(crate) use self::error::{ApiError, Code, limit_reached};
 pub(crate) use self::idempotency::IdempotencyKey;
@@ -70,6 +74,9 @@ const CONNECTIONS_MAX: usize = 64;
 const AUTHENTICATING_MAX: usize = 2;
 const AUTHENTICATING_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Processor time that other threads take to read a byte of an answer from the database, and to send it.
+const SENDING_PER_BYTE: Duration = Duration::from_nanos(4);
+
 /// Timeout for a permit to run a request.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -86,7 +93,7 @@ pub(crate) struct Service {
     pub(crate) running_callers: CallerPermits,
     pub(crate) thread_time: ThreadTime,
     /// Permits to look up a key. Anybody can ask for that, and the reconcilers need the other connections to the database.
-    authenticating: Semaphore,
+    authenticating: InTurns,
     /// Permits for changes.
     pub(crate) changes: Semaphore,
     /// Permit to add up usage. That can take seconds, in which the reconcilers need the other connections to the database.
@@ -136,7 +143,7 @@ impl Service {
             waiting_callers: CallerPermits::default(),
             running_callers: CallerPermits::default(),
             thread_time: ThreadTime::default(),
-            authenticating: Semaphore::new(AUTHENTICATING_MAX),
+            authenticating: InTurns::new(AUTHENTICATING_MAX),
             changes: Semaphore::new(CHANGES_MAX),
             checks: Semaphore::new(CHECKS_MAX),
             modules: Semaphore::new(MODULES_MAX),
@@ -161,9 +168,11 @@ impl Service {
         Ok(Admitted { service, request, key })
     }
 
-    /// Waits for a permit to look up a key.
-    async fn lookup_permit(&self) -> Result<SemaphorePermit<'_>, ApiError> {
-        acquire(&self.authenticating, AUTHENTICATING_TIMEOUT).await
+    /// Waits for a permit to look up a key. Addresses take turns.
+    pub(crate) async fn lookup_permit(&self, from: Option<IpAddr>) -> Result<SemaphorePermit<'_>, ApiError> {
+        self.authenticating
+            .acquire(from.map(Network::from), AUTHENTICATING_TIMEOUT)
+            .await
     }
 
     /// Returns the current view.
@@ -292,10 +301,15 @@ impl Admitted {
         permit.map(Some).map_err(too_many)
     }
 
-    /// Runs the work of the request, and charges its account for that.
-    async fn charged<T>(&self, work: impl Future<Output = T>) -> T {
-        let account = Account::of(&self.key, self.request);
-        self.service.thread_time.charged(account, work).await
+    /// Runs the work of the request, and charges its account for that and for sending the answer.
+    async fn charged(&self, work: impl Future<Output = Result<Answer, ApiError>>) -> Result<Answer, ApiError> {
+        let (time, account) = (&self.service.thread_time, Account::of(&self.key, self.request));
+        let answer = time.charged(account, work).await?;
+        time.charge(
+            account,
+            SENDING_PER_BYTE * u32::try_from(answer.body.len()).unwrap_or(u32::MAX),
+        );
+        Ok(answer)
     }
 
     fn call(&self, tenant: Option<Tenant>, input: Input, view: View) -> Call {

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
+use axum::http::request::Parts;
 use serde::Serialize;
 use tenure_control_model::ApiKeyId;
 use utoipa::ToSchema;
 
 use super::Rest;
+use super::gate::source_of;
 use crate::service::ApiError;
 
 /// Timeout for the database.
@@ -27,8 +29,11 @@ pub(super) async fn healthz() -> Json<Health> {
 }
 
 /// Checks whether the database answers.
-pub(super) async fn readyz(State(rest): State<Rest>) -> Result<Json<Health>, ApiError> {
-    let read = rest.service.shared.store.api_key(ApiKeyId::new(0));
+pub(super) async fn readyz(State(rest): State<Rest>, parts: Parts) -> Result<Json<Health>, ApiError> {
+    let read = async {
+        let _permit = rest.service.lookup_permit(source_of(&parts)).await?;
+        Ok::<_, ApiError>(rest.service.shared.store.api_key(ApiKeyId::new(0)).await?)
+    };
     let read_result = tokio::time::timeout(READY_TIME_MAX, read).await;
     read_result.map_err(|_| ApiError::database_unavailable())??;
     Ok(healthz().await)

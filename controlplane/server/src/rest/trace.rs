@@ -2,7 +2,6 @@
 //! Every response has `X-Request-Id`. Every error is `application/problem+json` and contains the same id, also if the handler panics.
 //! Requests that no rate limit has admitted take turns, so that any number of them cost the others as much as one.
 
-use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -10,8 +9,8 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use futures::FutureExt;
 use tenure_admin::PROBLEM_JSON;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{debug, error, info};
 
@@ -51,10 +50,15 @@ pub(super) async fn trace(State(rest): State<Rest>, request: Request, next: Next
     let started = shared.clock.boot();
     // A panic cannot leave a lock in a wrong state: handlers share data only through the store.
     let answered = match refuse_plain(&request) {
-        Some(refusal) => Ok(refusal.into_response()),
-        None => AssertUnwindSafe(next.run(request)).catch_unwind().await,
+        Some(refusal) => Some(refusal.into_response()),
+        None => {
+            // Ends the handler if the caller disconnects.
+            let mut handler = JoinSet::new();
+            handler.spawn_on(next.run(request), &rest.handlers);
+            handler.join_next().await.and_then(Result::ok)
+        }
     };
-    let response = answered.unwrap_or_else(|_| {
+    let response = answered.unwrap_or_else(|| {
         error!(request = %id, "a handler panicked");
         ApiError::internal().into_response()
     });

@@ -14,7 +14,7 @@ impl Service {
     /// Returns the API key of a token, if it is valid. The error is the same for all reasons, so that it reveals nothing about keys.
     pub(crate) async fn authenticate(&self, token: Option<Token>, from: Option<IpAddr>) -> Result<ApiKey, ApiError> {
         if let Some(token) = token {
-            let _permit = self.lookup_permit().await?;
+            let _permit = self.lookup_permit(from).await?;
             let key = self.shared.store.api_key(token.id()).await?;
             let is_known = knows_secret(key.as_ref(), &token);
             if let Some(key) = key.filter(|key| is_known && is_live(key, self.shared.now())) {

@@ -2,9 +2,10 @@
 //! Waiting for a permit takes a bounded time. Without one, the response says when to try again. No caller can hold all permits.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use tenure_lobby::Network;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
@@ -28,6 +29,38 @@ pub(crate) async fn acquire(semaphore: &Semaphore, wait_max: Duration) -> Result
     let permit = timeout(wait_max, semaphore.acquire()).await.map_err(busy)?;
     // The semaphore is never closed.
     permit.map_err(|_| ApiError::internal())
+}
+
+/// Permits for which only one request of each address waits at a time.
+#[derive(Debug)]
+pub(super) struct InTurns {
+    permits: Semaphore,
+    turns: Mutex<HashMap<Option<Network>, Weak<Semaphore>>>,
+}
+
+impl InTurns {
+    pub(super) fn new(permits: usize) -> Self {
+        let (permits, turns) = (Semaphore::new(permits), Mutex::default());
+        Self { permits, turns }
+    }
+
+    /// Like [`acquire`]. The turn and the permit may each take `wait_max`.
+    pub(super) async fn acquire(
+        &self,
+        from: Option<Network>,
+        wait_max: Duration,
+    ) -> Result<SemaphorePermit<'_>, ApiError> {
+        let turn = {
+            let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+            turns.retain(|_, turn| turn.strong_count() > 0);
+            let known = turns.entry(from).or_default();
+            let turn = known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(1)));
+            *known = Arc::downgrade(&turn);
+            turn
+        };
+        let _turn = acquire(&turn, wait_max).await?;
+        acquire(&self.permits, wait_max).await
+    }
 }
 
 /// Number of permits per caller, for example for requests that wait for the end of an operation.
@@ -111,5 +144,22 @@ mod tests {
         assert!(permits.acquire(one, WAITING_PER_CALLER_MAX).is_none());
         drop(held);
         assert!(permits.counts().is_empty(), "returned permits use no memory");
+    }
+
+    #[tokio::test]
+    async fn many_requests_of_one_address_are_one_for_those_of_another() {
+        let all = InTurns::new(1);
+        let ask = |host| Box::pin(all.acquire(Some(std::net::IpAddr::from([10, 0, 0, host]).into()), Duration::MAX));
+        let held = ask(1).await;
+        let mut waiting = [1, 1, 1, 2].map(ask);
+        for request in &mut waiting {
+            assert!(futures::poll!(request).is_pending());
+        }
+        let [first, mut second, _, other] = waiting;
+        drop(held);
+        let held = first.await;
+        assert!(futures::poll!(&mut second).is_pending());
+        drop(held);
+        assert!(futures::poll!(other).is_ready());
     }
 }

@@ -52,7 +52,7 @@ impl Service {
     /// Exchanges the secret of a link for a session.
     pub(crate) async fn sign_in(&self, link: &str, from: Option<IpAddr>) -> Result<Session, ApiError> {
         let link = Sha256::digest(link).into();
-        if let Some(key) = self.key_of(link, true).await? {
+        if let Some(key) = self.key_of(link, true, from).await? {
             let (cookie, header) = (new_secret(), new_secret());
             let session = Session { cookie, header };
             let row = SignIn {
@@ -79,7 +79,7 @@ impl Service {
         session: &Session,
         from: Option<IpAddr>,
     ) -> Result<ApiKey, ApiError> {
-        let key = self.key_of(session.sha256(), false).await?;
+        let key = self.key_of(session.sha256(), false, from).await?;
         key.ok_or_else(|| self.refuse(from, "the session has ended: sign in again"))
     }
 
@@ -89,8 +89,13 @@ impl Service {
         self.wins(Write::DeleteSignIn(session.sha256()).into()).await.map(drop)
     }
 
-    async fn key_of(&self, secret_sha256: [u8; 32], is_link: bool) -> Result<Option<ApiKey>, ApiError> {
-        let _permit = self.lookup_permit().await?;
+    async fn key_of(
+        &self,
+        secret_sha256: [u8; 32],
+        is_link: bool,
+        from: Option<IpAddr>,
+    ) -> Result<Option<ApiKey>, ApiError> {
+        let _permit = self.lookup_permit(from).await?;
         let (store, now) = (&self.shared.store, self.shared.now());
         match store.sign_in(secret_sha256).await? {
             Some(row) if row.is_link == is_link && row.expires_at > now => {
