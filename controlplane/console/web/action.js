@@ -5,7 +5,7 @@ import { sentence, shell, words } from "./format.js";
 import { redraw, update } from "./state.js";
 import { attempt, copyable, failure, html, nothing, submitting } from "./ui.js";
 
-// Time for which a successful operation is shown.
+// Time for which a successful operation is shown. It does not pass behind a dialog.
 const SUCCESS_MILLIS = 5000;
 
 export const NAME = {
@@ -18,6 +18,8 @@ export const NAME = {
 let open;
 // Operations that this tab has started.
 const followed = new Map();
+// Those that have succeeded, and whose time is running.
+const fading = new Set();
 
 // Opens the dialog of an action:
 // - `title`, `text`, and `label` of its button;
@@ -125,12 +127,16 @@ export function outcomeOf({ state, error }) {
 export const toasts = () => html`<div class="toasts" role="status">${[...followed.values()].map(toast)}</div>`;
 
 function toast(known) {
-  const forget = () => followed.delete(known.id) && redraw();
+  const forget = () => {
+    fading.delete(known.id);
+    if (followed.delete(known.id)) redraw();
+  };
   const operation = (!known.finished_at && watch(path`/v1/operations/${known.id}`, 500).data) || known;
   followed.set(known.id, operation);
-  if (operation.finished_at && !known.finished_at) {
-    refresh();
-    if (operation.state === "SUCCEEDED") setTimeout(forget, SUCCESS_MILLIS);
+  if (operation.finished_at && !known.finished_at) refresh();
+  if (operation.state === "SUCCEEDED" && !open && !fading.has(known.id)) {
+    fading.add(known.id);
+    setTimeout(forget, SUCCESS_MILLIS);
   }
   const [tone, outcome] = outcomeOf(operation);
   return html`<div class="toast ${tone}">
