@@ -125,13 +125,15 @@ pub(crate) fn check_limits(
     let within_quotas = check_quotas(view, tenant, new, old);
     within_quotas.map_err(|exceeded| ApiError::new(Code::QuotaExceeded, exceeded.to_string()))?;
     // Without snapshots the log would fill up, and writes would stop.
-    let loadable = responding(view, view.now).find_map(|snapshotter| snapshotter.memory_bytes);
+    let memory_bytes = responding(view, view.now).find_map(|snapshotter| snapshotter.memory_bytes);
+    // A replay holds up to half more than the limit: keys up to their ceiling, or a transaction beside them.
+    let loadable = memory_bytes.map(|bytes| bytes / 3 * 2);
     let is_larger = old.is_none_or(|old| new.memory_bytes > old.memory_bytes);
     if let Some(loadable) = loadable.filter(|loadable| is_larger && new.memory_bytes > *loadable) {
         let (wanted, loadable) = (size(new.memory_bytes), size(loadable));
         let detail = format!(
-            "a shard of {wanted} would get no snapshots, because the snapshotter loads at most {loadable}: ask the operator to \
-             raise its memory_bytes"
+            "a shard of {wanted} would get no snapshots, because the snapshotter has room for shards of at most {loadable}: ask the \
+             operator to raise its memory_bytes to one and a half times the shard"
         );
         return Err(ApiError::new(Code::NoCapacity, detail).because(reason::NO_SNAPSHOTTER));
     }

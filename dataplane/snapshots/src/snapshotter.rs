@@ -63,7 +63,7 @@ pub struct SnapshotterOptions {
     pub node: NodeId,
     /// Random number, drawn at every start of the process.
     pub process: NonZeroU64,
-    /// Maximum memory for the data of shards. Default 4 GiB. A larger shard gets no snapshot, and the failure is reported to the control
+    /// Maximum memory for the data of shards. Default 6 GiB. A larger shard gets no snapshot, and the failure is reported to the control
     /// plane. Shards of different tenants are loaded concurrently if they fit. The machine needs this memory, an eighth more for small shards,
     /// and for each of up to four shards about 200 MiB more, and space for its largest transaction and for a copy of the longest value in a hash,
     /// sorted set, list or set. Since 0.1.
@@ -86,7 +86,7 @@ impl SnapshotterOptions {
         Self {
             node,
             process,
-            memory_bytes_max: 4 << 30,
+            memory_bytes_max: 6 << 30,
             replay_bytes_min: 64 << 20,
             replay_time_min: Duration::from_secs(5),
             metrics: None,

@@ -28,7 +28,7 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   # node = 1                          # default: the next free number, when the snapshotter joins
   data_dir = "data"                   # for its credentials
   after_bytes = 67108864              # size of new records after which a shard gets a new snapshot
-  memory_bytes = 4294967296           # memory for the data of shards; a larger shard gets no snapshot
+  memory_bytes = 6442450944           # memory for the data of shards; a shard may have two thirds of it
   log_format = "text"                 # or "json"
 
   [control]
@@ -61,8 +61,8 @@ pub(crate) struct Config {
     /// Size of new records after which a shard gets a new snapshot. A shard that holds more data gets one after as much
     /// as it holds. Default 64 MiB. Since 0.1.
     after_bytes: Option<NonZeroU64>,
-    /// Maximum memory for the data of shards. Up to four are loaded at a time, if they fit. A larger shard gets no
-    /// snapshot, and a condition of its cluster says so. Default 4 GiB. At most three quarters of the machine's memory, or
+    /// Maximum memory for the data of shards. Up to four are loaded at a time, if they fit. The limit of a shard may be
+    /// two thirds of it. Default 6 GiB. At most three quarters of the machine's memory, or
     /// of the limit of the snapshotter's cgroup. Since 0.1.
     memory_bytes: Option<NonZeroU64>,
     /// Format of the log: `text` for people, `json` for machines. Default text. Since 0.1.

@@ -73,7 +73,7 @@ async fn a_change_that_cannot_work_is_refused_with_its_figures_and_changes_nothi
         platform.world().await.snapshotters[0].clone(),
     );
     platform.put(Write::PutSlotsCrossed(shop, platform.clock.wall())).await;
-    let memory_bytes = Some(16 << 30);
+    let memory_bytes = Some(24 << 30);
     platform
         .put(Write::PutSnapshotter(Snapshotter {
             memory_bytes,
@@ -99,7 +99,7 @@ async fn a_change_that_cannot_work_is_refused_with_its_figures_and_changes_nothi
         (
             json!({"memory_bytes": 17 * 1024 * MIB}),
             "no-capacity",
-            "the snapshotter loads at most 16 GiB",
+            "the snapshotter has room for shards of at most 16 GiB",
         ),
         (
             json!({"memory_bytes": 33 * 1024 * MIB}),
