@@ -7,7 +7,7 @@ use std::{fmt, io};
 
 use rustls::client::Resumption;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{Acceptor, ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::server::{Acceptor, ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
@@ -18,7 +18,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 
 use crate::enrolment::{ENROLMENT, Possession};
 use crate::tls::{provider, roots};
-use crate::{Certificate, Enrolling, Grant, IdentityError, Key, Name, Secured};
+use crate::{Certificate, ClientAuth, Enrolling, Grant, IdentityError, Key, Name, Secured, client_verifier};
 
 /// ALPN protocol of gRPC.
 const HTTP_2: &[u8] = b"h2";
@@ -134,14 +134,14 @@ impl Current {
             .with_root_certificates(Arc::clone(&roots));
         let mut client = client.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own))));
         client.resumption = Resumption::disabled();
-        let callers = WebPkiClientVerifier::builder_with_provider(roots, provider()).build();
+        let callers = client_verifier(roots, ClientAuth::Required)?;
         let enrolment = (!grant.introductions.is_empty()).then(|| {
             let chain = key.with(std::iter::once(&grant.certificate).chain(&grant.introductions))?;
             server(chain, Arc::new(Possession::new(None)), ENROLMENT)
         });
         Ok(Arc::new(Self {
             client: Arc::new(client),
-            server: server(own, callers.map_err(IdentityError::tls)?, HTTP_2)?,
+            server: server(own, callers, HTTP_2)?,
             enrolment: enrolment.transpose()?,
             public: key.with([grant.public_certificate.as_ref().unwrap_or(&grant.certificate)])?,
             grant: Arc::new(grant),

@@ -25,6 +25,7 @@ mod supplied;
 mod tests;
 mod tls;
 mod token;
+mod verifier;
 
 pub use authority::{Authority, Validity};
 pub use certificate::{Certificate, Fingerprint};
@@ -38,3 +39,4 @@ pub use secured::Secured;
 pub use supplied::{PublicFace, Supplied};
 pub use tls::{client_config, crypto_provider, server_config};
 pub use token::{JoinToken, ParseJoinTokenError};
+pub use verifier::{ClientAuth, client_verifier};

@@ -48,6 +48,9 @@ use crate::session::{Routes, Session, SyncState, Table, Wait};
 /// Maximum number of bytes that a poll reads.
 const READ_BYTES_PER_POLL: usize = 64 << 10;
 
+/// The same before the login, which fits into it. Clients that have logged in wait for a poll of each stranger.
+const STRANGER_BYTES_PER_POLL: usize = 512;
+
 /// Timeout of a request that waits for memory for its reply. Afterwards it fails.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -373,13 +376,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     fn read(&mut self, cx: &mut Context<'_>) -> Result<Read, Ended> {
         let before = self.input.len();
-        while self.may_read() && self.input.len().saturating_sub(before) < READ_BYTES_PER_POLL {
+        let bytes_max = match self.client.is_admitted() {
+            true => READ_BYTES_PER_POLL,
+            false => STRANGER_BYTES_PER_POLL,
+        };
+        while self.may_read() && self.input.len().saturating_sub(before) < bytes_max {
             self.buffers.lend_input(&mut self.input);
             if self.input.capacity() == self.input.len() {
                 self.input.reserve(buffers::INPUT_BYTES);
             }
             // The buffer may have capacity for all of a large request.
-            let mut buffer = (&mut self.input).limit(READ_BYTES_PER_POLL);
+            let mut buffer = (&mut self.input).limit(bytes_max);
             let read = pin!(self.socket.read_buf(&mut buffer)).poll(cx);
             // Some TLS clients close their side without `close_notify`. Complete requests that arrived before are answered
             // all the same.

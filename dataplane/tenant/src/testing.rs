@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ServerConfig;
+pub use tenure_identity::crypto_provider;
 use tenure_types::{ClusterSpec, GroupId, NodeId, StreamId, TenantId, TenantSpec};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -214,9 +215,4 @@ pub fn relay_secret(cluster: &ClusterLayout, stream: StreamId) -> [u8; 32] {
 /// Returns the TLS configuration of a port with this certificate.
 pub fn server_config(certificate: &ServerCertificate) -> Arc<ServerConfig> {
     crate::tls::server_config(certificate, None, &crate::node::Node::new(Arc::new(drop))).unwrap()
-}
-
-/// Returns the cryptography for a client.
-pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
-    crate::tls::provider()
 }

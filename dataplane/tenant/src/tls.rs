@@ -12,9 +12,10 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, ve
 use rustls::server::WebPkiClientVerifier;
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, DigitallySignedStruct, NamedGroup, RootCertStore, ServerConfig, SignatureScheme};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme};
 use rustls_pki_types::pem::{self, PemObject};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tenure_identity::{ClientAuth, client_verifier, crypto_provider};
 
 use self::signing::NodeKey;
 pub use self::signing::{ClusterKey, without_key};
@@ -91,13 +92,12 @@ pub(crate) fn server_config(
     if let PrivateKey::Pem(_) = shown.key {
         certified.keys_match().map_err(unusable)?;
     }
-    let (provider, mut verifier) = (Arc::new(provider()), WebPkiClientVerifier::no_client_auth());
+    let (provider, mut verifier) = (Arc::new(crypto_provider()), WebPkiClientVerifier::no_client_auth());
     if let Some(pem) = authorities_pem {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates(pem)?);
         // Without any usable authority, the users of the cluster must still reach this node.
-        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
-        verifier = builder.allow_unauthenticated().build().unwrap_or(verifier);
+        verifier = client_verifier(Arc::new(roots), ClientAuth::Optional).unwrap_or(verifier);
     }
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13, &TLS12])
@@ -110,7 +110,7 @@ pub(crate) fn server_config(
 
 /// Creates the TLS configuration for connections to other replicas of a cluster. They must have the same certificate as this one.
 pub(crate) fn peer_config(shown: &ServerCertificate) -> Result<Arc<ClientConfig>, TlsError> {
-    let provider = provider();
+    let provider = crypto_provider();
     let pinned = Pinned {
         chain: certificates(&shown.certificate_pem)?,
         algorithms: provider.signature_verification_algorithms,
@@ -181,14 +181,6 @@ fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     Ok(certificates)
 }
 
-#[expect(deprecated, reason = "as in tenure-identity")]
-pub(crate) fn provider() -> rustls::crypto::CryptoProvider {
-    let mut provider = ring::default_provider();
-    // Every client supports one of the others, and a handshake with this group takes twenty times as long.
-    provider.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
-    provider
-}
-
 fn signing_key(pem: &str) -> Result<Arc<dyn SigningKey>, TlsError> {
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|source| not_pem("private key", source))?;
     ring::sign::any_supported_type(&key).map_err(unusable)
@@ -205,6 +197,8 @@ fn not_pem(expected: &'static str, source: pem::Error) -> TlsError {
 
 #[cfg(test)]
 mod tests {
+    use rustls::NamedGroup;
+
     use super::*;
 
     fn server_config(shown: &ServerCertificate) -> Result<Arc<ServerConfig>, TlsError> {

@@ -127,7 +127,7 @@ const GENPASS: SessionCommand = SessionCommand::new(
             return Err(CommandError::invalid(format!("{rule} {GENERATED_BITS_MAX}")).into());
         }
         let mut bytes = vec![0; bits.div_ceil(8)];
-        let filled = crate::tls::provider().secure_random.fill(&mut bytes);
+        let filled = tenure_identity::crypto_provider().secure_random.fill(&mut bytes);
         filled.map_err(|_| CommandError::invalid("the system provides no random numbers"))?;
         call.reply.bulk(&hex(&bytes).as_bytes()[..bits.div_ceil(4)]);
         Ok(Next::Continue)

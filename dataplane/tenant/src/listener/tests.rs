@@ -46,7 +46,7 @@ async fn with_tls_for(cluster: ClusterLayout) -> (Served, TlsConnector) {
     let config = crate::testing::server_config(&shown);
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
-    let provider = Arc::new(crate::tls::provider());
+    let provider = Arc::new(tenure_identity::crypto_provider());
     let client = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -136,7 +136,7 @@ async fn a_handshake_that_waits_for_the_node_delays_no_request_even_after_a_seco
     let config = config_of(&without_key(&Arc::new(layout), Some(&key)), &node).unwrap();
     let served = serve_with(cluster(), config).await;
 
-    let (mut provider, mut roots) = (crate::tls::provider(), RootCertStore::empty());
+    let (mut provider, mut roots) = (tenure_identity::crypto_provider(), RootCertStore::empty());
     provider.kx_groups.insert(0, rustls::crypto::ring::kx_group::SECP384R1);
     roots.add(made.cert.der().clone()).unwrap();
     let client = ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();
@@ -266,6 +266,16 @@ async fn a_client_has_limits_of_time_and_bytes_until_it_logs_in() {
     sweep_replica(&served.replica, LOGIN_TIMEOUT);
     idle.expect_end().await;
     assert_eq!(served.replica.frontend.clients.len(), 1);
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_client_that_has_not_logged_in_gets_only_short_turns() {
+    let served = serve(with_password(1)).await;
+    let (mut socket, connection) = served.connect_in_memory_of(1 << 20);
+    socket.write_all("PING\n".repeat(10_000).as_bytes()).await.unwrap();
+    let mut connection = std::pin::pin!(connection);
+    assert_eq!(futures::FutureExt::now_or_never(&mut connection), None);
+    assert!((1..=512).contains(&served.newest_client().input_bytes.get()));
 }
 
 #[tokio::test(flavor = "local")]
