@@ -38,7 +38,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use prometheus::Registry;
 use tenure_log::EngineVersion;
 use tenure_tenant::messages::Refused;
@@ -54,6 +54,7 @@ pub use self::desired_file::{DesiredFile, DesiredFileError};
 use self::fetch::Source;
 pub use self::modules::Modules;
 use self::modules::{ModuleId, Needed};
+use self::plugins::Missing;
 use self::renewal::Renewal;
 use self::usage::Usage;
 use crate::layout::Scope;
@@ -166,7 +167,7 @@ struct Incomplete {
     /// Parts that the next attempt has to include.
     scope: Scope,
     /// Modules that must be fetched from the control plane, because they are not on disk or unreadable.
-    missing: BTreeSet<ModuleId>,
+    missing: Missing,
 }
 
 /// Result of receiving a desired state.
@@ -310,7 +311,9 @@ impl Control {
         let (changed_plugins, mut plugin_news) =
             (&node.plugin_service.changed, node.plugin_service.changed.subscribe());
         let mut retry_after = RETRY_AFTER_MIN;
-        let (mut fetched, mut scope) = (BTreeSet::new(), Scope::default());
+        let mut scope = Scope::default();
+        // A download outlives newer states, or a tenant that keeps changing its clusters would let none end.
+        let (mut download, mut tried) = (None, BTreeSet::new());
         loop {
             let changed = changed_plugins.send_replace(BTreeSet::new());
             scope.add(Scope::of(changed, []));
@@ -325,20 +328,17 @@ impl Control {
             }
             let Incomplete { may_retry, missing, .. } = incomplete;
             scope = incomplete.scope;
-            source.mark_unchanged();
-            if !missing.is_empty() {
-                // Don't delay a newer state. If the same modules are missing again right after they were fetched, the disk loses them,
-                // so don't retry at once.
-                tokio::select! {
-                    has_fetched = Box::pin(self.fetch(&missing)) => if has_fetched && missing != fetched {
-                        fetched = missing;
-                        continue;
-                    },
-                    _ = wanted.changed() => continue,
-                }
+            if download.is_none() {
+                let source = source.borrow_and_update().clone();
+                download = source.and_then(|source| {
+                    let round = plugins::next_round(&missing, &mut tried);
+                    (!round.is_empty()).then(|| self.fetch(source, round).boxed())
+                });
             }
+            let is_idle = download.is_none();
             tokio::select! {
-                _ = source.changed(), if !missing.is_empty() => {}
+                Some(()) = OptionFuture::from(download.as_mut()) => download = None,
+                _ = source.changed(), if !missing.is_empty() => (download, tried) = (None, BTreeSet::new()),
                 () = plugin_news.wait_for(|clusters| !clusters.is_empty()).map(drop) => {
                     // Has the plugins that run now reported.
                     self.applied.send_modify(|_| ());
@@ -349,9 +349,11 @@ impl Control {
                         std::future::pending::<!>().await
                     }
                     retry_after = RETRY_AFTER_MIN;
+                    tried.retain(|_| !is_idle);
                 }
                 () = tokio::time::sleep(retry_after), if may_retry => {
                     retry_after = (retry_after * 2).min(RETRY_AFTER_MAX);
+                    tried.retain(|_| !is_idle);
                     self.recheck(&missing);
                 }
             }

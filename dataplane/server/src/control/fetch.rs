@@ -37,8 +37,11 @@ pub(super) enum Source {
     /// Control plane, through the channel of the current session.
     ControlPlane(Channel),
     #[cfg(test)]
-    Test(Arc<dyn Fn(ModuleId) -> Result<Vec<u8>, FetchError> + Send + Sync>),
+    Test(Arc<dyn Fn(ModuleId) -> Download + Send + Sync>),
 }
+
+#[cfg(test)]
+type Download = futures::future::BoxFuture<'static, Result<Vec<u8>, FetchError>>;
 
 impl std::fmt::Debug for Source {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -51,7 +54,7 @@ impl Source {
         match self {
             Self::ControlPlane(channel) => fetch(channel.clone(), id).await,
             #[cfg(test)]
-            Self::Test(fetch) => fetch(id),
+            Self::Test(fetch) => fetch(id).await,
         }
     }
 }

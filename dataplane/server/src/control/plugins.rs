@@ -5,13 +5,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_tenant::messages::Refused;
+use tenure_types::TenantId;
 use tenure_wire::control_v1::Desired;
 use tracing::{info, warn};
 
 use super::Control;
+use super::fetch::Source;
 use super::modules::{ModuleError, ModuleId, Needed};
 use crate::layout::{ClusterName, Layout};
 use crate::node::DataNode;
+
+/// Modules that must be fetched, by tenant.
+pub(super) type Missing = BTreeMap<TenantId, BTreeSet<ModuleId>>;
+
+/// Returns one module of each tenant, so that none waits for all of another's, and adds them to `tried`. A module that is missing although
+/// it was tried has failed, or the disk loses it, so it is left out.
+pub(super) fn next_round(missing: &Missing, tried: &mut BTreeSet<ModuleId>) -> Vec<ModuleId> {
+    tried.retain(|id| missing.values().any(|ids| ids.contains(id)));
+    let next = |ids: &BTreeSet<ModuleId>| ids.iter().copied().find(|id| tried.insert(*id));
+    missing.values().filter_map(next).collect()
+}
 
 /// Returns the modules of all plugins in a desired state.
 pub(super) fn needed(desired: &Desired) -> Needed {
@@ -22,8 +35,8 @@ pub(super) fn needed(desired: &Desired) -> Needed {
 impl Control {
     /// Notes in the layout which modules are on the node, and adds the other plugins to `refused`, with the reasons. Returns the modules
     /// that must be fetched.
-    pub(super) async fn find_modules(&self, layout: &mut Layout, refused: &mut Vec<Refused>) -> BTreeSet<ModuleId> {
-        let mut missing = BTreeSet::new();
+    pub(super) async fn find_modules(&self, layout: &mut Layout, refused: &mut Vec<Refused>) -> Missing {
+        let mut missing = Missing::new();
         for cluster in &mut layout.clusters {
             let of = ClusterName::of(cluster);
             for plugin in &mut cluster.plugins {
@@ -35,7 +48,7 @@ impl Control {
                             continue;
                         }
                         Err(error) => {
-                            missing.insert(plugin.sha256);
+                            missing.entry(of.tenant).or_default().insert(plugin.sha256);
                             self.reason_for(plugin.sha256, &error)
                         }
                     },
@@ -68,40 +81,28 @@ impl Control {
     }
 
     /// Looks missing modules up on disk again.
-    pub(super) fn recheck(&self, missing: &BTreeSet<ModuleId>) {
+    pub(super) fn recheck(&self, missing: &Missing) {
         if let Some(modules) = &self.modules {
-            modules.recheck(missing);
+            modules.recheck(&missing.values().flatten().copied().collect());
         }
     }
 
-    /// Fetches missing modules, one after the other. Returns whether any was fetched.
-    pub(super) async fn fetch(&self, missing: &BTreeSet<ModuleId>) -> bool {
-        let source = self.source.borrow().clone();
-        let (Some(modules), Some(source)) = (&self.modules, source) else {
-            return false;
-        };
-        let mut has_fetched = false;
-        for id in missing {
-            let failure = match source.fetch(*id).await {
-                Ok(bytes) => match modules.store(*id, bytes).await {
-                    Ok(()) => None,
-                    Err(error) => Some(tenure_tenant::error_chain(&error)),
-                },
-                Err(error) => Some(error.to_string()),
+    /// Fetches modules, one after the other.
+    pub(super) async fn fetch(&self, source: Source, ids: Vec<ModuleId>) {
+        let Some(modules) = &self.modules else { return };
+        for id in ids {
+            let stored = match source.fetch(id).await {
+                Ok(bytes) => (modules.store(id, bytes).await).map_err(|error| tenure_tenant::error_chain(&error)),
+                Err(error) => Err(error.to_string()),
             };
-            match failure {
-                None => {
-                    info!("fetched the module of a plugin");
-                    has_fetched = true;
-                }
-                Some(reason) => {
+            match stored {
+                Ok(()) => info!("fetched the module of a plugin"),
+                Err(reason) => {
                     warn!(reason, "could not fetch the module of a plugin");
-                    let mut fetch_errors = self.fetch_errors();
-                    fetch_errors.insert(*id, reason);
+                    self.fetch_errors().insert(id, reason);
                 }
             }
         }
-        has_fetched
     }
 
     fn fetch_errors(&self) -> std::sync::MutexGuard<'_, BTreeMap<ModuleId, String>> {

@@ -47,7 +47,7 @@ fn source<const N: usize>(modules: [Vec<u8>; N]) -> Option<Source> {
     let none = FetchError::Refused {
         reason: "not found".to_owned(),
     };
-    let give = move |id: ModuleId| modules.get(&id).cloned().ok_or_else(|| none.clone());
+    let give = move |id: ModuleId| std::future::ready(modules.get(&id).cloned().ok_or_else(|| none.clone())).boxed();
     Some(Source::Test(Arc::new(give)))
 }
 
@@ -133,6 +133,44 @@ async fn an_unavailable_plugin_delays_nothing_else_and_starts_when_it_becomes_av
         applied(&control, |applied| applied.refused.is_empty() && !applied.is_compiling).await;
         // The connection stays open.
         peer.ask("T.READ k", "$1\r\nv\r\n").await;
+    })
+    .await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn neither_the_changes_nor_the_modules_of_a_tenant_keep_another_from_its_module() {
+    let plugged_node = Plugged::new();
+    let mut modules = ["1.0.0", "2.0.0", "3.0.0", "4.0.0"].map(|version| (version, wasm("t", version)));
+    modules.sort_by_key(|(_, module)| id_of(module));
+    let with = |name: &str, stream: u32, at: usize| plugged(cluster(name, stream), &[(modules[at].0, &modules[at].1)]);
+    let mut wanted = vec![
+        with("a", 1, 0),
+        with("b", 2, 1),
+        with("c", 3, 2),
+        with("neighbour", 4, 3),
+    ];
+    wanted[3].tenant += 1;
+    let (requests, mut requested) = tokio::sync::mpsc::unbounded_channel();
+    let ask = move |id| {
+        let (answer, answered) = tokio::sync::oneshot::channel();
+        requests.send((id, answer)).unwrap();
+        answered.map(|module| Ok(module.unwrap())).boxed()
+    };
+    let (node, control) = (plugged_node.world.node(1), plugged_node.control());
+    control.source.send_replace(Some(Source::Test(Arc::new(ask))));
+    while_applying(&control, &node, async {
+        want(&control, 1, wanted.clone()).await;
+        // One download for each tenant, with a new state in the middle.
+        for generation in [2, 3] {
+            let (id, answer) = requested.recv().await.unwrap();
+            want(&control, generation, wanted.clone()).await;
+            applied(&control, |applied| applied.generation == generation).await;
+            let (_, module) = modules.iter().find(|(_, module)| id_of(module) == id).unwrap();
+            answer.send(module.clone()).expect("the download goes on");
+        }
+        let has_plugin = |applied: &Applied| applied.refused.iter().all(|one| one.cluster.name != "neighbour");
+        applied(&control, has_plugin).await;
     })
     .await;
     node.stop().await;
