@@ -18,6 +18,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 
 use crate::enrolment::{ENROLMENT, Possession};
 use crate::tls::{provider, roots};
+use crate::verifier::server_verifier;
 use crate::{Certificate, ClientAuth, Enrolling, Grant, IdentityError, Key, Name, Secured, client_verifier};
 
 /// ALPN protocol of gRPC.
@@ -131,7 +132,8 @@ impl Current {
         let client = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]);
         let client = client
             .map_err(IdentityError::tls)?
-            .with_root_certificates(Arc::clone(&roots));
+            .dangerous()
+            .with_custom_certificate_verifier(server_verifier(Arc::clone(&roots))?);
         let mut client = client.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own))));
         client.resumption = Resumption::disabled();
         let callers = client_verifier(roots, ClientAuth::Required)?;

@@ -8,6 +8,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, NamedGroup, RootCertStore, ServerConfig};
 use rustls_pki_types::PrivateKeyDer;
 
+use crate::verifier::server_verifier;
 use crate::{Certificate, IdentityError};
 
 /// Returns the configuration of a server for people and programs outside, which show no certificate.
@@ -22,7 +23,8 @@ pub fn client_config(authorities: &[Certificate]) -> Result<Arc<ClientConfig>, I
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let builder = builder
         .map_err(IdentityError::tls)?
-        .with_root_certificates(roots(authorities)?);
+        .dangerous()
+        .with_custom_certificate_verifier(server_verifier(roots(authorities)?)?);
     Ok(Arc::new(builder.with_no_client_auth()))
 }
 

@@ -2,6 +2,7 @@
 //! Guarantees that a new connection is never refused. It counts for its source address until it shows an API key, and then for its caller.
 //! At the limit of either kind, the address or caller with the most connections loses the one that has been unused for longest. Every
 //! connection ends after a maximum time, even if the peer does not read its responses. A client is asked to close it well before.
+//! The kernel holds a fixed amount of memory for each, and none after its end.
 //! `serve` limits how long a request may take to arrive.
 
 use std::future::{Future, Ready, ready};
@@ -15,6 +16,7 @@ use axum::http::{HeaderValue, header};
 use axum::middleware::AddExtension;
 use axum::response::Response;
 use axum_server::accept::Accept;
+use socket2::SockRef;
 use tenure_lobby::{Closer, Lingering, Lobby, Seat, Seated};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -22,6 +24,9 @@ use tokio::time::{Instant, Sleep, sleep};
 use tower::Layer;
 
 use crate::service::rate::{Caller, Class};
+
+/// Size of each buffer of a socket, which Linux doubles. They would grow to megabytes, and all sockets of a machine share one limit.
+const BUFFER_BYTES: usize = 32 << 10;
 
 /// Limits on connections.
 #[derive(Debug, Clone, Copy)]
@@ -71,7 +76,7 @@ impl<S> Accept<TcpStream, S> for ConnectionLimiter {
     type Future = Ready<io::Result<(Self::Stream, Self::Service)>>;
 
     fn accept(&self, stream: TcpStream, service: S) -> Self::Future {
-        ready(stream.peer_addr().map(|peer| {
+        ready(bound_memory(&stream).and_then(|()| stream.peer_addr()).map(|peer| {
             let seat = self.strangers.enter(peer.ip());
             let connection = Connection {
                 seat: seat.clone(),
@@ -83,6 +88,14 @@ impl<S> Accept<TcpStream, S> for ConnectionLimiter {
             (stream, Extension(connection).layer(service))
         }))
     }
+}
+
+fn bound_memory(stream: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(stream);
+    socket.set_send_buffer_size(BUFFER_BYTES)?;
+    socket.set_recv_buffer_size(BUFFER_BYTES)?;
+    // Otherwise the kernel would keep what the peer has not taken while the socket lingered, and no limit would count it.
+    socket.set_linger(Some(Duration::ZERO))
 }
 
 /// Connection on which a request has arrived.
@@ -198,6 +211,18 @@ mod tests {
         };
         let (ours, theirs) = duplex(16);
         (BoundedStream::new(ours, &bounds), theirs)
+    }
+
+    #[tokio::test]
+    async fn the_kernel_holds_little_for_a_peer_that_does_not_read_and_nothing_after_the_end() {
+        let port = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _peer = TcpStream::connect(port.local_addr().unwrap()).await.unwrap();
+        let stream = port.accept().await.unwrap().0;
+        let socket = SockRef::from(&stream).try_clone().unwrap();
+        let _accepted = ConnectionLimiter::new(Bounds::default()).accept(stream, ()).await;
+        let sizes = [socket.send_buffer_size(), socket.recv_buffer_size()];
+        assert_eq!(sizes.map(Result::unwrap), [2 * BUFFER_BYTES; 2]);
+        assert_eq!(socket.linger().unwrap(), Some(Duration::ZERO));
     }
 
     #[tokio::test]

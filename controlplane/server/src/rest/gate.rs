@@ -27,6 +27,9 @@ pub(super) const JSON: &str = "application/json";
 /// Timeout for receiving a body.
 pub(super) const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// The same for a module. Sockets have small buffers, so the largest takes about a hundred round trips.
+const MODULE_TIME_MAX: Duration = Duration::from_secs(30);
+
 /// Maximum length of an `Idempotency-Key`.
 const KEY_BYTES_MAX: usize = 255;
 
@@ -96,8 +99,12 @@ async fn input(
     parts: Parts,
     body: Body,
 ) -> Result<Input, ApiError> {
+    let time_max = match request.body {
+        service::Body::Module => MODULE_TIME_MAX,
+        service::Body::Empty | service::Body::Json(_) | service::Body::Optional(_) => BODY_TIME_MAX,
+    };
     let body = match request.is_change {
-        true => read_body(&parts.headers, request.body, body, BODY_TIME_MAX).await?,
+        true => read_body(&parts.headers, request.body, body, time_max).await?,
         false => Vec::new(),
     };
     arguments.extend(query::read(&parts.uri, request.options)?);
