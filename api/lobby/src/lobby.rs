@@ -92,6 +92,11 @@ impl<P: Ord + Copy + Send + 'static> Lobby<P> {
         self.lock().capacity
     }
 
+    /// Changes the number of seats. The next connection evicts all that are too many.
+    pub fn resize(&self, capacity: usize) {
+        self.lock().capacity = capacity.max(1);
+    }
+
     /// Returns the number of seats that are taken.
     pub fn taken(&self) -> usize {
         self.lock().taken.len()
@@ -116,7 +121,7 @@ impl<P: Ord + Copy> Seats<P> {
         self.taken.insert(number, (party, destination, sender));
         self.parties.change((), party, |all| all.insert(number));
         self.destinations.change(party, destination, |all| all.insert(number));
-        if self.taken.len() > self.capacity
+        while self.taken.len() > self.capacity
             && let Some(loser) = self.loser()
         {
             self.remove(loser);
@@ -202,6 +207,15 @@ mod tests {
             .iter()
             .map(|seat| if is_evicted(seat) { 'x' } else { '.' })
             .collect()
+    }
+
+    #[test]
+    fn a_lobby_that_was_made_smaller_shrinks_with_the_next_connection() {
+        let lobby = Lobby::new(4);
+        let mut seats = enter_all(&lobby, "aaaa");
+        lobby.resize(2);
+        seats.push(lobby.enter('b'));
+        assert_eq!(evicted(&seats), "xxx..");
     }
 
     #[test]

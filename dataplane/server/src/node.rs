@@ -71,6 +71,15 @@ const SEAT_BYTES: usize = 128 << 10;
 const SEATS_MIN: usize = 16;
 const SEATS_MAX: usize = 8192;
 
+/// Returns the number of seats in the lobby of one of this many similar nodes. A node can't see the login of a client that it forwards, so
+/// only the lobbies of the others bound its strangers. At four files each, these must stay below two thirds of its files.
+fn seats_among(nodes: usize, settings: &Settings) -> usize {
+    let others = nodes.saturating_sub(1).max(1);
+    (settings.connections_max / 6 / others)
+        .max(SEATS_MIN)
+        .min(settings.seats)
+}
+
 /// Options of a data node.
 #[derive(Debug, Clone)]
 pub struct DataNodeOptions {

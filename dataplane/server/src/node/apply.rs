@@ -48,6 +48,8 @@ impl DataNode {
     ) -> Vec<Refused> {
         let GatewayLayout { peers, host, .. } = &layout.gateway;
         (self.tenants).change_platform(|platform| (platform.peers, platform.host) = (peers.clone(), host.clone()));
+        let process = &self.tenants.process;
+        process.lobby.resize(super::seats_among(peers.len(), &process.settings));
         let closed = self.gateway.apply(layout.gateway, scope.routes.as_ref()).await.err();
         let mut refused = Vec::from_iter(closed.map(|error| Refused::of_node(error_chain(&error))));
         let clusters = self.check_clusters(layout.clusters, unchanged, &mut refused).await;

@@ -65,6 +65,25 @@ async fn listed<S: AsyncRead + AsyncWrite + Unpin>(peer: &mut Peer<S>, field: &s
 }
 
 #[tokio::test]
+async fn the_strangers_in_the_lobbies_of_all_other_nodes_fit_into_the_files_of_a_tenant() {
+    let world = World::new();
+    let [node] = world.start_all([NODE], &[]).await;
+    let process = &node.tenants.process;
+    for nodes in [30, 6, 3] {
+        let peers = (1..=nodes).map(|node| (NodeId::new(node), tenure_tenant::testing::PEER_KEY));
+        let gateway = GatewayLayout {
+            peers: peers.collect(),
+            ..GatewayLayout::default()
+        };
+        apply_all(&node, Vec::new(), &gateway).await;
+        let files = 4 * (gateway.peers.len() - 1) * process.lobby.capacity();
+        assert!(files < process.settings.connections_max / 5 * 4, "{nodes} nodes");
+    }
+    assert_eq!(process.lobby.capacity(), process.settings.seats);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_client_reaches_the_primary_through_a_node_without_a_replica() {
     let world = World::new();
     let cluster = named("c", 1);
