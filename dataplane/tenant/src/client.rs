@@ -353,8 +353,11 @@ impl ClientIds {
 /// Timeout for authentication. Clients authenticate as soon as they connect.
 pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum size of the requests and replies of a client that has not logged in, in bytes. Bounds its memory and its processor time.
+/// Maximum size of the requests of a client that has not logged in, in bytes. Bounds its memory.
 pub(crate) const LOGIN_BYTES_MAX: u64 = 64 << 10;
+
+/// Maximum size of its replies: about a hundred errors, which cost as much as its handshake.
+pub(crate) const LOGIN_REPLY_BYTES_MAX: u64 = 4 << 10;
 
 /// Connections of one replica.
 #[derive(Debug)]

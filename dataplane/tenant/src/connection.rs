@@ -49,7 +49,7 @@ use crate::session::{Routes, Session, SyncState, Table, Wait};
 const READ_BYTES_PER_POLL: usize = 64 << 10;
 
 /// The same before the login, which fits into it. Clients that have logged in wait for a poll of each stranger.
-const STRANGER_BYTES_PER_POLL: usize = 512;
+const STRANGER_BYTES_PER_POLL: usize = 128;
 
 /// Timeout of a request that waits for memory for its reply. Afterwards it fails.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);

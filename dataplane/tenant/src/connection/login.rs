@@ -4,7 +4,7 @@
 use std::task::Context;
 
 use super::Connection;
-use crate::client::{Client, End, LOGIN_BYTES_MAX};
+use crate::client::{Client, End, LOGIN_BYTES_MAX, LOGIN_REPLY_BYTES_MAX};
 use crate::layout::limit;
 use crate::output::{Output, Timed};
 use crate::replica::Replica;
@@ -56,10 +56,11 @@ impl<S> Connection<S> {
             return;
         };
         let client = &self.client;
-        let bytes = client.input_bytes.get() + client.output_bytes.get() + self.output.len() as u64;
+        let reply_bytes = client.output_bytes.get() + self.output.len() as u64;
+        let is_used_up = client.input_bytes.get() > LOGIN_BYTES_MAX || reply_bytes > LOGIN_REPLY_BYTES_MAX;
         if client.is_admitted() {
             self.seat = None;
-        } else if bytes > LOGIN_BYTES_MAX || seat.poll_evicted(cx).is_ready() {
+        } else if is_used_up || seat.poll_evicted(cx).is_ready() {
             client.end(End::NoLogin);
         }
     }

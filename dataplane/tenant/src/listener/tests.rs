@@ -13,7 +13,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::HANDSHAKE_TIMEOUT;
 use crate::budget::Limits;
-use crate::client::{End, LOGIN_BYTES_MAX, LOGIN_TIMEOUT};
+use crate::client::{End, LOGIN_BYTES_MAX, LOGIN_REPLY_BYTES_MAX, LOGIN_TIMEOUT};
 use crate::forwarded::{ACCEPTED, Forwarded, PeerKey};
 use crate::layout::{ClusterLayout, PrivateKey, ServerCertificate, limit};
 use crate::messages::Notice;
@@ -245,7 +245,7 @@ async fn a_client_has_limits_of_time_and_bytes_until_it_logs_in() {
     let served = serve(with_password(1)).await;
     let (mut idle, mut busy, mut logged_in) = (served.connect().await, served.connect().await, served.connect().await);
     idle.send("*2\r\n$4\r\nAUTH\r\n$1000\r\n").await;
-    for _ in 0..=limit(LOGIN_BYTES_MAX) / (request("PING").len() + NO_AUTH.len()) {
+    for _ in 0..=limit(LOGIN_REPLY_BYTES_MAX) / NO_AUTH.len() {
         busy.ask("PING", NO_AUTH).await;
     }
     busy.expect_end().await;
@@ -275,7 +275,7 @@ async fn a_client_that_has_not_logged_in_gets_only_short_turns() {
     socket.write_all("PING\n".repeat(10_000).as_bytes()).await.unwrap();
     let mut connection = std::pin::pin!(connection);
     assert_eq!(futures::FutureExt::now_or_never(&mut connection), None);
-    assert!((1..=512).contains(&served.newest_client().input_bytes.get()));
+    assert!((1..=128).contains(&served.newest_client().input_bytes.get()));
 }
 
 #[tokio::test(flavor = "local")]
