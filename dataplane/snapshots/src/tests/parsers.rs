@@ -107,7 +107,7 @@ async fn a_parser_that_dies_fails_only_its_job_and_the_next_one_gets_all_memory(
         failure.contains("the process that parses the data has ended"),
         "{failure}"
     );
-    assert_eq!(limits, [SMALL_BYTES, SMALL_BYTES, SMALL_BYTES, 13 << 30, SMALL_BYTES]);
+    assert_eq!(limits, [SMALL_BYTES, SMALL_BYTES, SMALL_BYTES, 19 << 30, SMALL_BYTES]);
 }
 
 #[tokio::test]
