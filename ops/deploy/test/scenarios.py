@@ -303,7 +303,8 @@ def upgrade_and_rollback():
 
     def halfway():
         upgrade = subprocess.Popen(m1.command("tenure upgrade"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        until("the first data node is upgraded", lambda: has(m1.attempt("tenure node show data-1")[1], new), 240)
+        # The version of a release is the start of those of other commits.
+        until("the first data node is upgraded", lambda: f'"{new}"' in m1.attempt("tenure node show data-1 --output json")[1], 240)
         running = next(operation for operation in m1.json("tenure operation list --all-tenants")["items"] if operation["state"] == "RUNNING")
         m1.run(f"tenure operation cancel {running['id']}")
         upgrade.wait()
