@@ -151,10 +151,10 @@ async fn neither_the_changes_nor_the_modules_of_a_tenant_keep_another_from_its_m
         with("neighbour", 4, 3),
     ];
     wanted[3].tenant += 1;
-    let (requests, mut requested) = tokio::sync::mpsc::unbounded_channel();
+    let (requests, mut requested) = tokio::sync::mpsc::channel(1);
     let ask = move |id| {
         let (answer, answered) = tokio::sync::oneshot::channel();
-        requests.send((id, answer)).unwrap();
+        requests.try_send((id, answer)).expect("one download runs at a time");
         answered.map(|module| Ok(module.unwrap())).boxed()
     };
     let (node, control) = (plugged_node.world.node(1), plugged_node.control());
