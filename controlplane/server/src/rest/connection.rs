@@ -2,7 +2,7 @@
 //! Guarantees that a new connection is never refused. It counts for its source address until it shows an API key, and then for its caller.
 //! At the limit of either kind, the address or caller with the most connections loses the one that has been unused for longest. Every
 //! connection ends after a maximum time, even if the peer does not read its responses. A client is asked to close it well before.
-//! The kernel holds a fixed amount of memory for each, and none after its end.
+//! The kernel holds a fixed amount of memory for each.
 //! `serve` limits how long a request may take to arrive.
 
 use std::future::{Future, Ready, ready};
@@ -76,26 +76,30 @@ impl<S> Accept<TcpStream, S> for ConnectionLimiter {
     type Future = Ready<io::Result<(Self::Stream, Self::Service)>>;
 
     fn accept(&self, stream: TcpStream, service: S) -> Self::Future {
-        ready(bound_memory(&stream).and_then(|()| stream.peer_addr()).map(|peer| {
-            let seat = self.strangers.enter(peer.ip());
-            let connection = Connection {
-                seat: seat.clone(),
-                callers: self.callers.clone(),
-                retires_at: Instant::now() + self.bounds.life_max / 2,
-            };
-            let stream = self.closer.guard(stream);
-            let stream = BoundedStream::new(Seated { stream, seat }, &self.bounds);
-            (stream, Extension(connection).layer(service))
-        }))
+        ready(
+            bound_memory(&stream, &self.bounds)
+                .and_then(|()| stream.peer_addr())
+                .map(|peer| {
+                    let seat = self.strangers.enter(peer.ip());
+                    let connection = Connection {
+                        seat: seat.clone(),
+                        callers: self.callers.clone(),
+                        retires_at: Instant::now() + self.bounds.life_max / 2,
+                    };
+                    let stream = self.closer.guard(stream);
+                    let stream = BoundedStream::new(Seated { stream, seat }, &self.bounds);
+                    (stream, Extension(connection).layer(service))
+                }),
+        )
     }
 }
 
-fn bound_memory(stream: &TcpStream) -> io::Result<()> {
+fn bound_memory(stream: &TcpStream, bounds: &Bounds) -> io::Result<()> {
     let socket = SockRef::from(stream);
     socket.set_send_buffer_size(BUFFER_BYTES)?;
     socket.set_recv_buffer_size(BUFFER_BYTES)?;
-    // Otherwise the kernel would keep what the peer has not taken while the socket lingered, and no limit would count it.
-    socket.set_linger(Some(Duration::ZERO))
+    // Also holds after the close. A reset would free the memory sooner, but cut off the last response of a slow client.
+    socket.set_tcp_user_timeout(Some(bounds.stall_max))
 }
 
 /// Connection on which a request has arrived.
@@ -214,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_kernel_holds_little_for_a_peer_that_does_not_read_and_nothing_after_the_end() {
+    async fn the_kernel_holds_little_for_a_peer_that_does_not_read_and_only_for_a_while() {
         let port = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _peer = TcpStream::connect(port.local_addr().unwrap()).await.unwrap();
         let stream = port.accept().await.unwrap().0;
@@ -222,7 +226,8 @@ mod tests {
         let _accepted = ConnectionLimiter::new(Bounds::default()).accept(stream, ()).await;
         let sizes = [socket.send_buffer_size(), socket.recv_buffer_size()];
         assert_eq!(sizes.map(Result::unwrap), [2 * BUFFER_BYTES; 2]);
-        assert_eq!(socket.linger().unwrap(), Some(Duration::ZERO));
+        assert_eq!(socket.tcp_user_timeout().unwrap(), Some(Bounds::default().stall_max));
+        assert_eq!(socket.linger().unwrap(), None, "a slow client gets its last response");
     }
 
     #[tokio::test]
