@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf, copy, sink};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::{Lobby, Seat};
 
@@ -34,6 +34,9 @@ const BURST: Duration = Duration::from_millis(5);
 /// Maximum time that a socket lingers.
 const LINGER_MAX: Duration = Duration::from_secs(60);
 
+/// Interval between looks at a socket that waits for its client to take the rest.
+const DELIVERY_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Maximum time that lingering sockets delay the stop of their server.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -41,8 +44,18 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct Closer {
     limits: Arc<Limits>,
+    unsent: Unsent,
     /// Has a receiver for each lingering socket.
     lingering: watch::Sender<()>,
+}
+
+/// Who bounds the kernel's memory for data that a client has not taken when its connection ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Unsent {
+    /// The server, by another handle of the socket.
+    Watched,
+    /// The closer.
+    Seated,
 }
 
 #[derive(Debug)]
@@ -66,7 +79,18 @@ impl Closer {
                 unfinished,
                 paid_at,
             }),
+            unsent: Unsent::Watched,
             lingering: watch::Sender::default(),
+        }
+    }
+
+    /// Like [`Closer::new`], but a [guarded](Closer::guard) socket keeps its seat until both sides have ended it, and is reset if it loses
+    /// the seat or takes too long. So the kernel holds nothing for sockets without a seat.
+    pub fn delivering(sockets_max: usize) -> Self {
+        let unsent = Unsent::Seated;
+        Self {
+            unsent,
+            ..Self::new(sockets_max)
         }
     }
 
@@ -74,8 +98,8 @@ impl Closer {
     #[must_use]
     pub fn sibling(&self) -> Self {
         Self {
-            limits: Arc::clone(&self.limits),
             lingering: watch::Sender::default(),
+            ..self.clone()
         }
     }
 
@@ -110,10 +134,14 @@ impl Closer {
         let runtime = Handle::try_current().map_err(io::Error::other)?;
         socket.shutdown(Shutdown::Write)?;
         let seat = self.limits.seats.enter(socket.peer_addr()?.ip());
-        let (limits, counted) = (Arc::clone(&self.limits), self.lingering.subscribe());
+        let (limits, unsent, counted) = (Arc::clone(&self.limits), self.unsent, self.lingering.subscribe());
         runtime.spawn(async move {
-            if let Ok(socket) = TcpStream::from_std(socket) {
-                seat.unless_evicted(limits.drain(socket)).await;
+            if let Ok(mut socket) = TcpStream::from_std(socket) {
+                seat.unless_evicted(limits.drain(&mut socket)).await;
+                if unsent == Unsent::Seated {
+                    seat.unless_evicted(timeout(LINGER_MAX, ended(&socket))).await;
+                    let _ = socket.set_zero_linger();
+                }
             }
             drop(counted);
         });
@@ -124,6 +152,13 @@ impl Closer {
 /// Whether the client of a socket has not ended its side. Drops a byte of its input.
 fn may_send(socket: &TcpStream) -> bool {
     (socket.try_read(&mut [0])).map_or_else(|error| error.kind() == ErrorKind::WouldBlock, |bytes| bytes > 0)
+}
+
+/// Resolves when both sides have ended a connection, and the client has acknowledged all data. The kernel then forgets the peer.
+async fn ended(socket: &TcpStream) {
+    while socket.peer_addr().is_ok() {
+        sleep(DELIVERY_INTERVAL).await;
+    }
 }
 
 impl Limits {
@@ -165,7 +200,8 @@ impl Lingering {
 
 impl Drop for Lingering {
     fn drop(&mut self) {
-        if let Some(socket) = self.socket.take().filter(may_send) {
+        let lingers = |socket: &TcpStream| self.closer.unsent == Unsent::Seated || may_send(socket);
+        if let Some(socket) = self.socket.take().filter(lingers) {
             let _ = socket.into_std().and_then(|socket| self.closer.linger(socket));
         }
     }
@@ -207,7 +243,6 @@ impl AsyncWrite for Lingering {
 mod tests {
     use tokio::io::{AsyncWriteExt, duplex, repeat};
     use tokio::net::TcpListener;
-    use tokio::time::sleep;
 
     use super::*;
 
@@ -223,6 +258,25 @@ mod tests {
         assert!(clients[0].write_all(&large).await.is_err());
         clients[1].write_all(&large).await.unwrap();
         assert_eq!(clients[1].read(&mut [0]).await.unwrap(), 0);
+    }
+
+    #[tokio::test]
+    async fn unsent_data_is_kept_only_for_a_socket_with_a_seat() {
+        let (closer, port) = (Closer::delivering(1), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let mut clients = Vec::new();
+        for _ in 0..2 {
+            let mut client = TcpStream::connect(port.local_addr().unwrap()).await.unwrap();
+            let mut socket = closer.guard(port.accept().await.unwrap().0);
+            client.shutdown().await.unwrap();
+            assert_eq!(socket.read(&mut [0]).await.unwrap(), 0);
+            let sent_bytes = socket.write(&vec![0; 16 << 20]).await.unwrap();
+            clients.push((client, sent_bytes as u64));
+        }
+        let (evicted, _) = &mut clients[0];
+        evicted.ready(tokio::io::Interest::ERROR).await.unwrap();
+        let (seated, sent_bytes) = &mut clients[1];
+        assert_eq!(copy(seated, &mut sink()).await.unwrap(), *sent_bytes);
+        closer.lingering.closed().await;
     }
 
     /// The clock is simulated.

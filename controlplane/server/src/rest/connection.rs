@@ -2,7 +2,7 @@
 //! Guarantees that a new connection is never refused. It counts for its source address until it shows an API key, and then for its caller.
 //! At the limit of either kind, the address or caller with the most connections loses the one that has been unused for longest. Every
 //! connection ends after a maximum time, even if the peer does not read its responses. A client is asked to close it well before.
-//! The kernel holds a fixed amount of memory for each.
+//! The kernel holds a fixed amount of memory for each, and none for a socket that no limit counts.
 //! `serve` limits how long a request may take to arrive.
 
 use std::future::{Future, Ready, ready};
@@ -64,7 +64,7 @@ impl ConnectionLimiter {
         Self {
             bounds,
             strangers: Lobby::new(bounds.connections_max),
-            closer: Closer::new(bounds.connections_max / 8),
+            closer: Closer::delivering(bounds.connections_max / 8),
             callers: Lobby::new(bounds.connections_max),
         }
     }
@@ -98,7 +98,7 @@ fn bound_memory(stream: &TcpStream, bounds: &Bounds) -> io::Result<()> {
     let socket = SockRef::from(stream);
     socket.set_send_buffer_size(BUFFER_BYTES)?;
     socket.set_recv_buffer_size(BUFFER_BYTES)?;
-    // Also holds after the close. A reset would free the memory sooner, but cut off the last response of a slow client.
+    // Also holds while the socket lingers.
     socket.set_tcp_user_timeout(Some(bounds.stall_max))
 }
 
