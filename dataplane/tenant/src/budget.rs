@@ -21,6 +21,9 @@ const LOADS_MAX: usize = 4;
 /// Maximum number of handshakes of one worker that wait for the node's signature. Each takes a thread.
 const HANDSHAKES_MAX: usize = 4;
 
+/// Maximum number of connections without a login that run between two looks of a worker at its sockets.
+pub(crate) const STRANGER_TURNS_MAX: usize = 16;
+
 /// Maximum number of changes of users that one worker has in flight.
 const USER_CHANGES_MAX: usize = 2;
 
@@ -66,6 +69,8 @@ pub(crate) struct Budget {
     pub(crate) quotas: Arc<TenantQuotas>,
     /// Permits to run a step of a handshake.
     pub(crate) handshakes: Arc<Semaphore>,
+    /// Permits to run a connection that has not logged in.
+    pub(crate) stranger_turns: Arc<Semaphore>,
     /// Permits to load a snapshot.
     pub(crate) loads: Semaphore,
     /// Permit to check a snapshot before sleep. Separate, so that waking shards never wait for these checks.
@@ -176,6 +181,7 @@ impl Budget {
             excess_bytes: limits.excess_bytes.share(),
             quotas,
             handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+            stranger_turns: Arc::new(Semaphore::new(STRANGER_TURNS_MAX)),
             loads: Semaphore::new(LOADS_MAX),
             reload_checks: Semaphore::new(1),
             user_changes: Semaphore::new(USER_CHANGES_MAX),

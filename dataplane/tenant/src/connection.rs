@@ -34,6 +34,7 @@ use tracing::debug;
 
 pub(crate) use buffers::Buffers;
 use ended::Ended;
+use login::Stranger;
 pub(crate) use login::TOO_MANY_CLIENTS;
 use run::{Run, Stop};
 
@@ -48,7 +49,7 @@ use crate::session::{Routes, Session, SyncState, Table, Wait};
 /// Maximum number of bytes that a poll reads.
 const READ_BYTES_PER_POLL: usize = 64 << 10;
 
-/// The same before the login, which fits into it. Clients that have logged in wait for a poll of each stranger.
+/// The same before the login, which fits into it.
 const STRANGER_BYTES_PER_POLL: usize = 128;
 
 /// Timeout of a request that waits for memory for its reply. Afterwards it fails.
@@ -79,8 +80,8 @@ pub(crate) struct Connection<S> {
     table: Rc<Table>,
     buffers: Rc<Buffers>,
     client: Rc<Client>,
-    /// Seat in the node's lobby. `None` after the login.
-    seat: Option<Seat>,
+    /// `None` after the login.
+    stranger: Option<Box<Stranger>>,
     session: Session,
     routes: Routes,
     parser: RequestParser,
@@ -161,10 +162,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Self {
             socket,
             parser: RequestParser::new(limit(routes.cluster().spec.request_bytes_max)),
+            stranger: (!client.is_admitted()).then(|| Box::new(Stranger::new(seat, &replica))),
             replica,
             table,
             buffers,
-            seat: (!client.is_admitted()).then_some(seat),
             client,
             session,
             routes,
@@ -400,6 +401,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     add(&self.replica.counters.input_bytes, bytes);
                     add(&self.client.input_bytes, bytes);
                     add(&self.replica.counters.reads, 1);
+                    if self.stranger.is_some() {
+                        // TLS can put costly records between any two bytes.
+                        break;
+                    }
                 }
                 Poll::Ready(Err(source)) => return Err(Ended::Socket { source }),
             }
@@ -761,6 +766,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         self.client.set_waker(cx.waker());
         ready!(self.replica.services.pulse.poll_answered(cx));
+        ready!(self.poll_stranger_turn(cx));
         let before = self.client.billed_bytes();
         let stepped = self.step(cx);
         self.meter_bytes(before);

@@ -25,6 +25,10 @@ use crate::resolver::Resolver;
 /// primary end the attempt at once.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Maximum size of the requests that wait in the socket to a replica, in bytes. Otherwise megabytes would be copied for a stranger, whom
+/// the replica hardly reads.
+const UNSENT_BYTES_MAX: u32 = 64 << 10;
+
 /// Identity and state of this node, as replicas see them.
 #[derive(Debug)]
 pub(crate) struct Origin {
@@ -85,6 +89,7 @@ impl Origin {
         let mut socket = connected?;
         set_options(&socket)?;
         SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
+        SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
         let header = self.header(replica, stream, forwarded);
         // In one piece, see `read_header`.
         socket.write_all(&[&header.encode(), first].concat()).await?;

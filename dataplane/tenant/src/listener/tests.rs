@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::HANDSHAKE_TIMEOUT;
-use crate::budget::Limits;
+use crate::budget::{Limits, STRANGER_TURNS_MAX};
 use crate::client::{End, LOGIN_BYTES_MAX, LOGIN_REPLY_BYTES_MAX, LOGIN_TIMEOUT};
 use crate::forwarded::{ACCEPTED, Forwarded, PeerKey};
 use crate::layout::{ClusterLayout, PrivateKey, ServerCertificate, limit};
@@ -276,6 +276,38 @@ async fn a_client_that_has_not_logged_in_gets_only_short_turns() {
     let mut connection = std::pin::pin!(connection);
     assert_eq!(futures::FutureExt::now_or_never(&mut connection), None);
     assert!((1..=128).contains(&served.newest_client().input_bytes.get()));
+}
+
+#[tokio::test(flavor = "local")]
+async fn strangers_take_turns_and_delay_a_client_like_a_few_connections() {
+    let served = serve(with_password(2)).await;
+    let mut logged_in = Peer(served.spawn_in_memory());
+    logged_in.ask("T.LOGIN", "+OK\r\n").await;
+    let mut strangers = Vec::new();
+    for _ in 0..20 * STRANGER_TURNS_MAX {
+        let mut stranger = Peer(served.spawn_in_memory());
+        tokio::task::unconstrained(stranger.send("PING\n")).await;
+        strangers.push(stranger);
+    }
+    let reads_before = served.replica.counters.reads.get();
+    logged_in.ask("PING", "+PONG\r\n").await;
+    let reads = limit(served.replica.counters.reads.get() - reads_before);
+    assert!(reads < strangers.len() / 2, "{reads} strangers came first");
+    for stranger in &mut strangers {
+        stranger.expect(NO_AUTH).await;
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_stranger_that_is_ended_does_not_wait_for_its_turn() {
+    let served = serve(with_password(1)).await;
+    let turns = &served.replica.services.budget.stranger_turns;
+    let _all = turns.try_acquire_many(STRANGER_TURNS_MAX.try_into().unwrap()).unwrap();
+    let mut stranger = Peer(served.spawn_in_memory());
+    stranger.send("PING\n").await;
+    tokio::task::yield_now().await;
+    served.newest_client().end(End::NoLogin);
+    stranger.expect_end().await;
 }
 
 #[tokio::test(flavor = "local")]
