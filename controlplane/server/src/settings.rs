@@ -13,6 +13,9 @@ use crate::view::View;
 
 const TAGS_MAX: usize = 50;
 
+/// Number of deleted shards beyond its quota above which a tenant gets no new ones.
+const OVERDUE_REMOVALS_MAX: u64 = 1000;
+
 /// Returns the cluster with the requested settings.
 pub(crate) fn changed(before: &Cluster, requested: &ClusterSettings) -> Result<Cluster, ApiError> {
     let (old, new) = (before.spec, requested.applied_to(before.spec));
@@ -124,6 +127,9 @@ pub(crate) fn check_limits(
 ) -> Result<(), ApiError> {
     let within_quotas = check_quotas(view, tenant, new, old);
     within_quotas.map_err(|exceeded| ApiError::new(Code::QuotaExceeded, exceeded.to_string()))?;
+    if old.is_none_or(|old| old.shards != new.shards) {
+        check_removals(view, tenant)?;
+    }
     // Without snapshots the log would fill up, and writes would stop.
     let memory_bytes = responding(view, view.now).find_map(|snapshotter| snapshotter.memory_bytes);
     // A replay holds up to half more than the limit: keys up to their ceiling, or a transaction beside them.
@@ -138,6 +144,19 @@ pub(crate) fn check_limits(
         return Err(ApiError::new(Code::NoCapacity, detail).because(reason::NO_SNAPSHOTTER));
     }
     Ok(())
+}
+
+/// Checks that a tenant may have new shards. It could otherwise delete them faster than the snapshotter removes their files.
+fn check_removals(view: &View, tenant: &Tenant) -> Result<(), ApiError> {
+    let (deleted, kept) = (view.removals_of(tenant).count() as u64, tenant.spec.replicas_max);
+    if deleted.saturating_sub(kept) <= OVERDUE_REMOVALS_MAX {
+        return Ok(());
+    }
+    let detail = format!(
+        "the tenant has the files of {deleted} deleted shards, and its quota replicas_max keeps {kept}: try again when the snapshotter \
+         has removed the others"
+    );
+    Err(ApiError::new(Code::QuotaExceeded, detail))
 }
 
 /// Returns the plugin that is the requested eviction policy, if one is.
@@ -156,4 +175,33 @@ pub(crate) async fn evicting_plugin(call: &Call, policy: Option<&str>) -> Result
 /// Returns the hash of a password, which is stored.
 pub(crate) fn hash(password: &str) -> [u8; 32] {
     Sha256::digest(password).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_control_model::Removal;
+
+    use super::*;
+    use crate::options::Options;
+    use crate::testing::{observed, removal, world};
+
+    #[test]
+    fn a_tenant_gets_no_new_shards_while_too_many_deleted_ones_wait_for_their_removal() {
+        for (overdue, is_allowed) in [(OVERDUE_REMOVALS_MAX, true), (OVERDUE_REMOVALS_MAX + 1, false)] {
+            let mut world = world();
+            world.tenants[0].spec.replicas_max = 100;
+            let (tenant, old) = (world.tenants[0].clone(), world.clusters[0].spec);
+            let deleted = |number| Removal {
+                tenant: tenant.number,
+                ..removal(1000 + number)
+            };
+            world.removals = (0..100 + u32::try_from(overdue).unwrap()).map(deleted).collect();
+            let (view, mut resharded) = (View::of(&world, &observed(), &Options::default()), old);
+            resharded.shards += 1;
+            let allows = |new, old| check_limits(&view, &tenant, new, old).is_ok();
+            assert_eq!(allows(&old, None), is_allowed);
+            assert_eq!(allows(&resharded, Some(&old)), is_allowed);
+            assert!(allows(&old, Some(&old)), "other changes go on");
+        }
+    }
 }

@@ -135,14 +135,27 @@ impl Exchanges {
         let reported: Vec<Write> = reported.filter_map(|reported| change_for(world, reported)).collect();
         let is_changed = !reported.is_empty();
         for writes in reported.chunks(STREAMS_OF_CHANGE_MAX) {
-            let writes = writes.to_vec();
-            self.shared.store.apply(Change { writes }).await?;
+            // A shard that was deleted since `world` was read must not fail the report for all tenants.
+            if !self.apply_unless_outdated(writes).await? {
+                for write in writes.chunks(1) {
+                    self.apply_unless_outdated(write).await?;
+                }
+            }
         }
         self.shared.store.apply(Change::default().with(snapshotter)).await?;
         if is_changed || awaits_admission {
             self.shared.wake.notify_one();
         }
         Ok(())
+    }
+
+    /// Returns false, and changes nothing, if the shard of one of the writes is gone.
+    async fn apply_unless_outdated(&self, writes: &[Write]) -> Result<bool, StoreError> {
+        let writes = writes.to_vec();
+        match self.shared.store.apply(Change { writes }).await {
+            Err(StoreError::Conflict { .. }) => Ok(false),
+            applied => applied.map(|_| true),
+        }
     }
 }
 
@@ -304,6 +317,27 @@ mod tests {
             .await
             .unwrap();
         assert_eq!(database.store.world().await.unwrap().removals, []);
+    }
+
+    #[tokio::test]
+    async fn a_shard_that_was_just_deleted_does_not_fail_the_report_of_the_others() {
+        let database = database().await;
+        let mut stale = database.store.world().await.unwrap();
+        let mut shards = Vec::from_iter(stale.shards.iter().cloned());
+        shards[1].stream = stream(777);
+        stale.shards = shards.into();
+        let streams = [777, 1].map(|number| reported(stream(number).to_bits(), false));
+        let report = wire::SnapshotterReport {
+            store: format!("{}-1", stale.platform),
+            ..report(1, streams.into())
+        };
+        let exchanges = Exchanges {
+            world: watch::channel(Some(Arc::new(stale))).1,
+            ..database.exchanges().await
+        };
+        assert!(exchanges.answer(&peer(1), report).await.unwrap().works);
+        let world = database.store.world().await.unwrap();
+        assert_eq!((world.saved.len(), world.saved[0].stream), (1, stream(1)));
     }
 
     #[tokio::test]

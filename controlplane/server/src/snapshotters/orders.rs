@@ -20,6 +20,12 @@ use crate::workflow::running;
 /// Step in which the restore window of a source grows while a restore from it waits, so that orders do not change all the time.
 const NEEDED_STEP_SECONDS: u64 = 3600;
 
+/// Maximum number of removals in the orders, which must fit into one message. The others follow when these are done.
+const REMOVALS_MAX: usize = 20_000;
+
+/// The same for one tenant.
+const REMOVALS_OF_TENANT_MAX: usize = 200;
+
 /// Whether this snapshotter, which has just reported and is not refused, is the active one. Refused snapshotters do not count.
 pub(super) fn works(world: &World, snapshotter: &Snapshotter, now: WallTime) -> bool {
     let mut others = responding(world, now).filter(|other| refusal(world, other).is_none());
@@ -86,7 +92,14 @@ fn orders_of<'a>(world: &'a World, clusters: impl Iterator<Item = &'a Cluster>, 
         .shards
         .iter()
         .filter_map(|shard| Some((Some(shard.cluster), index.order(shard)?)));
-    let removed = world.removals.iter().filter(|removal| index.can_remove(removal, now));
+    let mut counts = BTreeMap::<_, usize>::new();
+    let has_turn = |removal: &&Removal| {
+        let count = counts.entry(removal.tenant).or_default();
+        *count += 1;
+        *count <= REMOVALS_OF_TENANT_MAX
+    };
+    let due = world.removals.iter().filter(|removal| index.can_remove(removal, now));
+    let removed = due.filter(has_turn).take(REMOVALS_MAX);
     let all = made.chain(removed.map(|removal| (None, removal_of(removal))));
     all.map(|(cluster, order)| (order.stream, (cluster, order))).collect()
 }
@@ -483,6 +496,21 @@ mod tests {
                 "{max}"
             );
         }
+    }
+
+    #[test]
+    fn the_orders_have_a_bounded_number_of_removals_of_each_tenant_and_of_all() {
+        let removed = |tenants: u32, each: u32| {
+            let of_tenant = |number| Removal {
+                tenant: tenure_types::TenantId::new(u64::from(number / each)),
+                ..removal(1000 + number)
+            };
+            let mut world = world();
+            world.removals = (0..tenants * each).map(of_tenant).collect();
+            orders(&world, NOW).iter().filter(|order| order.remove).count()
+        };
+        assert_eq!(removed(2, 500), 2 * REMOVALS_OF_TENANT_MAX);
+        assert_eq!(removed(250, 100), REMOVALS_MAX);
     }
 
     #[test]
