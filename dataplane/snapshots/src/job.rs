@@ -1,6 +1,6 @@
 //! Job: one task on one stream, with the memory that is reserved for it.
-//! Guarantees that a job ends: at its deadline, when its order is withdrawn, or when it imports a large shard and the writes of another
-//! tenant wait for its memory. Leaves to the `scheduler` when it begins.
+//! Guarantees that a job ends: at its deadline, when its order is withdrawn, or when it is an import and the writes of another tenant
+//! wait for its memory. Leaves to the `scheduler` when it begins.
 
 use std::future::pending;
 use std::pin::pin;
@@ -63,6 +63,14 @@ impl Job<'_> {
                 "the job was stopped after {time:?}: is the object store slow, or the file too large for the shard?"
             )
         };
+        let turn = self.turn(parser);
+        let displaced = async {
+            let Some(turn) = turn else { return pending().await };
+            if !turn.is_zero() {
+                sleep(turn).await;
+            }
+            starving.notified().await;
+        };
         let failed = |reason| {
             let retry = Retry::Later;
             Ended::Failed(Failure { reason, retry })
@@ -73,7 +81,7 @@ impl Job<'_> {
             done = &mut work => return done.map_or_else(Ended::Failed, |()| Ended::Done),
             _ = orders.wait_for(is_withdrawn) => Ended::Withdrawn,
             reason = overdue => failed(reason),
-            () = starving.notified(), if self.gives_way() => failed(
+            () = displaced => failed(
                 "the job was stopped, because a running cluster needed the memory of the snapshotter: if this recurs, raise its memory_bytes".to_owned(),
             ),
         };
@@ -84,12 +92,19 @@ impl Job<'_> {
         }
     }
 
-    /// Whether the job is a large import. No client depends on its shard yet, and it has no checkpoints. Only its first attempt gives way,
-    /// or a tenant that stays short of space could keep it from ever ending.
-    fn gives_way(&self) -> bool {
-        let is_new = matches!(self.order.origin, Some(Origin::RdbFile(_)));
+    /// Returns the time after which the job gives way to a tenant whose log is full. `None`: never. Only an import does: no client depends on
+    /// its shard yet, it has no checkpoints, and its file can take any time. Later attempts get the time to fill their memory, or a tenant
+    /// that stays short of space could keep them from ever ending.
+    fn turn(&self, parser: &Parser) -> Option<Duration> {
         let scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
-        is_new && self.task == Task::Begin && self.reserved_bytes > scheduler.spare_bytes()
+        if !matches!(self.order.origin, Some(Origin::RdbFile(_))) || scheduler.uses_spare(self.order.tenant) {
+            return None;
+        }
+        match self.task {
+            Task::Begin => Some(Duration::ZERO),
+            Task::RetryBegin => parser.fill_time(),
+            Task::CleanUp | Task::Snapshot(_) | Task::SetLostAside | Task::Remove => None,
+        }
     }
 }
 

@@ -101,13 +101,19 @@ impl Scheduler {
             Some((share.starts_at, share.next_of(due)?))
         }));
         let bytes = |due: &Due| due.memory_bytes.min(self.memory_bytes_max);
+        let reserved_bytes = |pool| -> u64 {
+            let reserved = self.tenants.values().filter_map(|share| share.reserved);
+            reserved.filter(|one| one.0 == pool).map(|one| one.1).sum()
+        };
+        // An import in the main pool may be stopped again and again.
+        let free_spare_bytes = self.spare_bytes() - reserved_bytes(Pool::Spare);
+        let is_left_to_spare = |due: &Due| due.task == Task::RetryBegin && bytes(due) <= free_spare_bytes;
         // Within a pool, smaller jobs don't overtake one that waits for memory, or it could wait forever.
         let next_in = |(pool, size): (Pool, u64)| {
-            let possible = candidates.iter().filter(|(_, due)| bytes(due) <= size);
+            let may_use = |due: &Due| bytes(due) <= size && !(pool == Pool::Main && is_left_to_spare(due));
+            let possible = candidates.iter().filter(|(_, due)| may_use(due));
             let (starts_at, next) = possible.min_by_key(|(starts_at, due)| (*starts_at, Reverse(due.task.rank())))?;
-            let reserved = self.tenants.values().filter_map(|share| share.reserved);
-            let reserved_bytes: u64 = reserved.filter(|one| one.0 == pool).map(|one| one.1).sum();
-            (bytes(next) <= size - reserved_bytes).then(|| (pool, bytes(next), *starts_at, *next))
+            (bytes(next) <= size - reserved_bytes(pool)).then(|| (pool, bytes(next), *starts_at, *next))
         };
         let pools = [(Pool::Main, self.memory_bytes_max), (Pool::Spare, self.spare_bytes())];
         let (pool, bytes, starts_at, next) = pools.into_iter().find_map(next_in)?;
@@ -120,8 +126,14 @@ impl Scheduler {
     }
 
     /// Returns the size of the spare memory.
-    pub(crate) const fn spare_bytes(&self) -> u64 {
+    const fn spare_bytes(&self) -> u64 {
         self.memory_bytes_max / SPARE_DIVISOR
+    }
+
+    /// Whether the job of this tenant has spare memory, and so delays no large job.
+    pub(crate) fn uses_spare(&self, tenant: TenantId) -> bool {
+        let reserved = self.tenants.get(&tenant).and_then(|share| share.reserved);
+        matches!(reserved, Some((Pool::Spare, _)))
     }
 
     /// Whether a job of this tenant is running.
@@ -278,6 +290,17 @@ mod tests {
             begin(&mut scheduler, &streams),
             Some(2),
             "a small job delays no large one"
+        );
+    }
+
+    #[test]
+    fn a_small_restore_that_has_failed_delays_no_large_job() {
+        let mut scheduler = Scheduler::new(100);
+        assert_eq!(begin(&mut scheduler, &[(1, Task::RetryBegin, 10)]), Some(1));
+        assert_eq!(begin(&mut scheduler, &[(2, CRITICAL, u64::MAX)]), Some(2));
+        assert_eq!(
+            [1, 2].map(|tenant| scheduler.uses_spare(TenantId::new(tenant))),
+            [true, false]
         );
     }
 

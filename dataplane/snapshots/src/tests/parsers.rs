@@ -236,11 +236,16 @@ async fn a_large_import_gives_way_to_a_shard_that_fills_the_log() {
 }
 
 #[tokio::test]
-async fn only_the_first_attempt_of_an_import_gives_way() {
+async fn a_later_attempt_of_an_import_gives_way_once_it_has_had_the_time_to_fill_its_memory() {
     let (world, ..) = importing().await;
+    tokio::time::pause();
     let (orders, scheduler) = (&world.snapshotter.orders, Mutex::new(Scheduler::new(1)));
     let (current, starving) = (orders.borrow().clone(), tokio::sync::Notify::new());
-    for task in [Task::Begin, Task::RetryBegin] {
+    for (task, seconds, runs_on) in [
+        (Task::Begin, 0, false),
+        (Task::RetryBegin, 29, true),
+        (Task::RetryBegin, 31, false),
+    ] {
         let job = Job {
             order: &current.streams[&STREAM],
             task,
@@ -249,8 +254,9 @@ async fn only_the_first_attempt_of_an_import_gives_way() {
             scheduler: &scheduler,
             clock: &*world.clock,
         };
-        let mut parser = Parser::new(Arc::new(on_thread), 0, None);
+        let mut parser = Parser::new(Arc::new(on_thread), 0, Some(Duration::from_secs(60)));
         let work = async |_: &mut Parser| {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
             for _ in 0..2 {
                 starving.notify_waiters();
                 tokio::task::yield_now().await;
@@ -260,7 +266,7 @@ async fn only_the_first_attempt_of_an_import_gives_way() {
         };
         let ended = job.run(&mut parser, orders.subscribe(), &starving, work).await;
         let has_run_on = matches!(ended, Ended::Failed(failure) if failure.reason == "its own end");
-        assert_eq!(has_run_on, task == Task::RetryBegin);
+        assert_eq!(has_run_on, runs_on);
     }
 }
 
