@@ -1,7 +1,8 @@
 //! Bound on the processes that clients start before they have logged in. Only the process of a sleeping tenant can check a password.
 //! Guarantees that at most [`PROCESSES_MAX`] of them exist. A process in which nobody has logged in leaves a mark on its tenant and on the
 //! address that has started it, and clients with marks wait for those without. So a flood delays a client by [`GRACE`] at most, unless it
-//! is aimed at the same tenant and has the same address, or always new ones. Leaves to the lobby the number of clients that wait.
+//! is aimed at the same tenant and has the same address, or always new ones. Against those, the address of the tenant's last login goes
+//! first. Leaves to the lobby the number of clients that wait.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -34,6 +35,8 @@ struct State {
     next_number: u64,
     /// Time at which each party last had a process without a login.
     marks: BTreeMap<Party, Instant>,
+    /// For each tenant, the source that last started a process in which somebody logged in.
+    trusted: BTreeMap<Party, Party>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,14 +79,15 @@ impl Strangers {
 }
 
 impl State {
-    /// Gives a free permit to the client whose older mark is oldest, then its newer one, and then to the first.
+    /// Gives a free permit to a trusted client, or to the one whose older mark is oldest, then its newer one, and then to the first.
     fn grant(&mut self) {
         if self.held == PROCESSES_MAX {
             return;
         }
-        let rank = |parties: [Party; 2]| {
+        let rank = |parties @ [source, tenant]: [Party; 2]| {
             let [one, other] = parties.map(|party| self.marks.get(&party));
-            (one.min(other), one.max(other))
+            let is_doubted = self.trusted.get(&tenant) != Some(&source);
+            (is_doubted, one.min(other), one.max(other))
         };
         let next = self.waiting.iter().min_by_key(|(_, (parties, _))| rank(*parties));
         if let Some((_, grant)) = (next.map(|(number, _)| *number)).and_then(|number| self.waiting.remove(&number)) {
@@ -92,18 +96,28 @@ impl State {
         }
     }
 
-    fn mark(&mut self, party: Party) {
+    fn blame(&mut self, [source, tenant]: [Party; 2]) {
+        if self.trusted.get(&tenant) == Some(&source) {
+            self.trusted.remove(&tenant);
+        }
         if self.marks.len() >= MARKS_MAX {
             self.marks.retain(|party, _| matches!(party, Party::Tenant(_)));
         }
-        self.marks.insert(party, Instant::now());
+        self.marks.extend([source, tenant].map(|party| (party, Instant::now())));
     }
 }
 
 impl Probation {
     /// Returns the permit, because somebody has logged in.
     pub(super) fn pass(mut self) {
-        self.suspects = None;
+        if let Some([source, tenant]) = self.suspects.take() {
+            self.all.send_modify(|state| {
+                // During a flood, a client often logs in to the process that a stranger has started.
+                if state.waiting.is_empty() || !state.trusted.contains_key(&tenant) {
+                    state.trusted.insert(tenant, source);
+                }
+            });
+        }
     }
 
     /// Resolves when its process has to make room.
@@ -117,7 +131,7 @@ impl Drop for Probation {
     fn drop(&mut self) {
         self.all.send_modify(|state| {
             if state.waiting.remove(&self.number).is_none() {
-                self.suspects.into_iter().flatten().for_each(|party| state.mark(party));
+                self.suspects.into_iter().for_each(|parties| state.blame(parties));
                 state.held -= 1;
                 state.grant();
             }
@@ -159,6 +173,22 @@ mod tests {
             assert!(waiting.pop().unwrap().now_or_never().is_some());
             drop((waiting, held));
             assert_eq!(strangers.0.borrow().held, 0);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_address_of_the_last_login_goes_first_until_it_fails_to_log_in() {
+        let strangers = Strangers::default();
+        let admit =
+            |address, tenant| Box::pin(strangers.admit(Ipv4Addr::from_bits(address).into(), TenantId::new(tenant)));
+        admit(0, 0).await.unwrap().pass();
+        drop(admit(1, 0).await);
+        for is_trusted in [true, false] {
+            let mut held = join_all((100..132).map(|address| admit(address, 1))).await;
+            let (mut unmarked, mut known) = (admit(2 + u32::from(is_trusted), 2), admit(0, 0));
+            assert!(poll!(&mut unmarked).is_pending() && poll!(&mut known).is_pending());
+            held.pop();
+            assert_eq!(known.now_or_never().is_some(), is_trusted);
         }
     }
 }
