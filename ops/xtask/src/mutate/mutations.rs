@@ -374,8 +374,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "strangers-leave-marks",
         file: "dataplane/server/src/tenants/strangers.rs",
-        text: "(one.min(other), one.max(other))",
-        without: "one.min(other)",
+        text: "one.min(other), one.max(other))",
+        without: "one.min(other))",
         target: "--package tenure-server --lib",
         test: "tenants::strangers::tests::a_client_gets_the_next_permit_although_a_flood_has_its_address_or_its_tenant_or_always_new_addresses",
     },
