@@ -49,7 +49,7 @@ pub struct Closer {
     lingering: watch::Sender<()>,
 }
 
-/// Who bounds the kernel's memory for data that a client has not taken when its connection ends.
+/// Party that bounds the kernel's memory for data that a client has not taken when its connection ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Unsent {
     /// The server, by another handle of the socket.
