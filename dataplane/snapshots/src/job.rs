@@ -26,6 +26,9 @@ const MEMORY_PER_RECORD_BYTE: u64 = 4;
 /// Memory that a job reserves besides that for the data which is known, in bytes.
 const UNKNOWN_BYTES: u64 = 32 << 20;
 
+/// Time that a snapshot of small keys takes for each MiB of their memory.
+const SNAPSHOT_TIME_PER_MIB: Duration = Duration::from_millis(10);
+
 /// Running job. Its memory is free when it is dropped, also if its work was abandoned.
 pub(crate) struct Job<'a> {
     pub(crate) order: &'a Order,
@@ -63,7 +66,7 @@ impl Job<'_> {
                 "the job was stopped after {time:?}: is the object store slow, or the file too large for the shard?"
             )
         };
-        let turn = self.turn(parser);
+        let turn = self.turn();
         let displaced = async {
             let Some(turn) = turn else { return pending().await };
             if !turn.is_zero() {
@@ -93,16 +96,18 @@ impl Job<'_> {
     }
 
     /// Returns the time after which the job gives way to a tenant whose log is full. `None`: never. Only an import does: no client depends on
-    /// its shard yet, it has no checkpoints, and its file can take any time. Later attempts get the time to fill their memory, or a tenant
-    /// that stays short of space could keep them from ever ending.
-    fn turn(&self, parser: &Parser) -> Option<Duration> {
+    /// its shard yet, it has no checkpoints, and its file can take any time. Later attempts get some, or a tenant that stays short of space could
+    /// keep them from ever ending. But only as much as a snapshot in the same memory takes, so a slow file gains its tenant nothing.
+    fn turn(&self) -> Option<Duration> {
         let scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
         if !matches!(self.order.origin, Some(Origin::RdbFile(_))) || scheduler.uses_spare(self.order.tenant) {
             return None;
         }
         match self.task {
             Task::Begin => Some(Duration::ZERO),
-            Task::RetryBegin => parser.fill_time(),
+            Task::RetryBegin => {
+                Some(SNAPSHOT_TIME_PER_MIB * u32::try_from(self.reserved_bytes >> 20).unwrap_or(u32::MAX))
+            }
             Task::CleanUp | Task::Snapshot(_) | Task::SetLostAside | Task::Remove => None,
         }
     }

@@ -72,11 +72,6 @@ impl Parser {
         self.timeout.map(|timeout| timeout * TIMEOUTS_PER_JOB)
     }
 
-    /// Returns a time that is enough to fill the reserved memory with data. `None`: any.
-    pub(crate) fn fill_time(&self) -> Option<Duration> {
-        self.timeout.map(|timeout| timeout / 2)
-    }
-
     /// Returns a function that makes the current request and all later ones fail. The job then cleans up as after any failure.
     pub(crate) fn stopper(&self) -> impl FnOnce() + use<> {
         let stop = self.stop.clone();

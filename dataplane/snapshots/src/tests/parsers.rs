@@ -236,21 +236,21 @@ async fn a_large_import_gives_way_to_a_shard_that_fills_the_log() {
 }
 
 #[tokio::test]
-async fn a_later_attempt_of_an_import_gives_way_once_it_has_had_the_time_to_fill_its_memory() {
+async fn a_later_attempt_of_an_import_keeps_its_memory_from_a_full_log_only_for_as_long_as_a_snapshot_would() {
     let (world, ..) = importing().await;
     tokio::time::pause();
     let (orders, scheduler) = (&world.snapshotter.orders, Mutex::new(Scheduler::new(1)));
     let (current, starving) = (orders.borrow().clone(), tokio::sync::Notify::new());
     for (task, seconds, runs_on) in [
         (Task::Begin, 0, false),
-        (Task::RetryBegin, 29, true),
-        (Task::RetryBegin, 31, false),
+        (Task::RetryBegin, 10, true),
+        (Task::RetryBegin, 11, false),
     ] {
         let job = Job {
             order: &current.streams[&STREAM],
             task,
             began: world.clock.boot(),
-            reserved_bytes: 1,
+            reserved_bytes: 1 << 30,
             scheduler: &scheduler,
             clock: &*world.clock,
         };
