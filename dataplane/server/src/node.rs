@@ -231,7 +231,7 @@ impl DataNode {
         let sockets = Sockets::new(Pool::new(connections_max, CONNECTIONS_GUARANTEED));
         let tenants = Tenants::new(
             process,
-            Services::new(runtime.clone(), options.memory_bytes, sockets),
+            Services::new(runtime.clone(), options.memory_bytes, options.memory, sockets),
             alive,
         );
         tenants.change_platform(|platform| platform.durable_copies = options.durable_copies);

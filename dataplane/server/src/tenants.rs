@@ -34,8 +34,6 @@ use tokio::sync::watch::{Receiver, Sender};
 
 pub(crate) use self::inbox::Services;
 pub(crate) use self::link::{Confirmed, Ended, Ending, Link, MeasuredShard, MeasuredTenant, Running};
-#[cfg(test)]
-pub(crate) use self::strangers::PROCESSES_MAX as STRANGERS_MAX;
 pub(crate) use self::strangers::Probation;
 pub(crate) use self::supervisor::{Failure, Restarts};
 use crate::layout::ClusterLayout;

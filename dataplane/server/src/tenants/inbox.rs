@@ -26,7 +26,7 @@ use super::supervisor::{End, Failure};
 use super::{Undelivered, log_calls};
 use crate::layout::{ClusterLayout, ClusterName};
 use crate::plugins::Attached;
-use crate::process::{Bounds, Child, Process, Usage};
+use crate::process::{Bounds, Child, Memory, Process, Usage};
 use crate::reports::Reports;
 use crate::resolver::Resolver;
 use crate::room::Room;
@@ -148,7 +148,7 @@ struct Granted {
 
 impl Services {
     /// `memory_bytes`: memory for the reservations of replicas.
-    pub(crate) fn new(runtime: Handle, memory_bytes: u64, sockets: Arc<Sockets>) -> Self {
+    pub(crate) fn new(runtime: Handle, memory_bytes: u64, memory: Memory, sockets: Arc<Sockets>) -> Self {
         Self {
             runtime,
             reports: Reports::default(),
@@ -156,7 +156,7 @@ impl Services {
             watchers: Arc::default(),
             user_changes: UserChanges::default(),
             compilers: Compilers::default(),
-            strangers: Strangers::default(),
+            strangers: Strangers::new(memory.tenants_bytes_max),
             sockets,
             resolver: Resolver::default(),
             usage: Mutex::default(),

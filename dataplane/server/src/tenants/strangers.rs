@@ -1,20 +1,29 @@
 //! Bound on the processes that clients start before they have logged in. Only the process of a sleeping tenant can check a password.
-//! Guarantees that at most [`PROCESSES_MAX`] of them exist. A process in which nobody has logged in leaves a mark on its tenant and on the
-//! address that has started it, and clients with marks wait for those without. So a flood delays a client by [`GRACE`] at most, unless it
-//! is aimed at the same tenant and has the same address, or always new ones. Against those, the address of the tenant's last login goes
-//! first. Leaves to the lobby the number of clients that wait.
+//! Guarantees that they take at most a sixteenth of the memory for tenants, and are replaced at a bounded rate. Nobody waits until a flood
+//! aims at more tenants than that. A process in which nobody has logged in leaves a mark on its tenant and on the address that has started it,
+//! and clients with marks wait for those without. So even then a client waits for [`GRACE`] at most, unless the flood is aimed at the same
+//! tenant and has the same address, or always new ones. Against those, the address of the tenant's last login goes first. Leaves to the lobby
+//! the number of clients that wait.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_lobby::Network;
 use tenure_types::TenantId;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Mutex, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
-/// Maximum number of processes in which nobody has logged in and nothing is awake.
-pub(crate) const PROCESSES_MAX: usize = 32;
+/// Memory for tenants that allows one process in which nobody has logged in and nothing is awake. That takes under 4 MiB.
+const BYTES_PER_PERMIT: u64 = 64 << 20;
+
+/// Bounds of the number of permits. The most take a quarter of a core while they are idle.
+const PERMITS_MIN: u64 = 32;
+const PERMITS_MAX: u64 = 512;
+
+/// Minimum interval between two evictions. Each is followed by a start, which takes about 10 ms of a processor.
+const EVICTION_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Time in which such a process is not evicted. A login takes milliseconds.
 const GRACE: Duration = Duration::from_secs(2);
@@ -23,13 +32,17 @@ const GRACE: Duration = Duration::from_secs(2);
 const MARKS_MAX: usize = 1 << 16;
 
 /// Permits for the processes of strangers.
-#[derive(Debug, Default)]
-pub(crate) struct Strangers(watch::Sender<State>);
+#[derive(Debug, Clone)]
+pub(crate) struct Strangers {
+    state: watch::Sender<State>,
+    /// Earliest time of the next eviction. Locked by the process whose turn it is.
+    evicts_at: Arc<Mutex<Instant>>,
+}
 
 #[derive(Debug, Default)]
 struct State {
-    /// Number of permits that are held.
-    held: usize,
+    /// Number of permits that nobody holds.
+    free: u64,
     /// Clients without a permit, in the order of their arrival. Empty unless all permits are held.
     waiting: BTreeMap<u64, ([Party; 2], oneshot::Sender<()>)>,
     next_number: u64,
@@ -48,7 +61,7 @@ enum Party {
 /// Permit for one process, until somebody has logged in.
 #[derive(Debug)]
 pub(crate) struct Probation {
-    all: watch::Sender<State>,
+    all: Strangers,
     number: u64,
     /// Parties that get a mark when this is dropped.
     suspects: Option<[Party; 2]>,
@@ -56,18 +69,30 @@ pub(crate) struct Probation {
 }
 
 impl Strangers {
+    /// Creates the permits of a node whose tenants may hold this much memory together.
+    pub(crate) fn new(tenants_bytes_max: u64) -> Self {
+        let state = State {
+            free: (tenants_bytes_max / BYTES_PER_PERMIT).clamp(PERMITS_MIN, PERMITS_MAX),
+            ..State::default()
+        };
+        Self {
+            state: watch::Sender::new(state),
+            evicts_at: Arc::new(Mutex::new(Instant::now())),
+        }
+    }
+
     /// Waits until a client at this address may start a process of this tenant.
     pub(crate) async fn admit(&self, source: IpAddr, tenant: TenantId) -> Option<Probation> {
         let parties = [Party::Source(source.into()), Party::Tenant(tenant)];
         let ((grant, granted), mut number) = (oneshot::channel(), 0);
-        self.0.send_modify(|state| {
+        self.state.send_modify(|state| {
             (number, state.next_number) = (state.next_number, state.next_number + 1);
             state.waiting.insert(number, (parties, grant));
             state.grant();
         });
         // Exists before the wait, so that a client that gives up leaves the queue.
         let mut probation = Probation {
-            all: self.0.clone(),
+            all: self.clone(),
             number,
             suspects: None,
             since: Instant::now(),
@@ -81,7 +106,7 @@ impl Strangers {
 impl State {
     /// Gives a free permit to a trusted client, or to the one whose older mark is oldest, then its newer one, and then to the first.
     fn grant(&mut self) {
-        if self.held == PROCESSES_MAX {
+        if self.free == 0 {
             return;
         }
         let rank = |parties @ [source, tenant]: [Party; 2]| {
@@ -91,7 +116,7 @@ impl State {
         };
         let next = self.waiting.iter().min_by_key(|(_, (parties, _))| rank(*parties));
         if let Some((_, grant)) = (next.map(|(number, _)| *number)).and_then(|number| self.waiting.remove(&number)) {
-            self.held += 1;
+            self.free -= 1;
             let _ = grant.send(());
         }
     }
@@ -111,7 +136,7 @@ impl Probation {
     /// Returns the permit, because somebody has logged in.
     pub(super) fn pass(mut self) {
         if let Some([source, tenant]) = self.suspects.take() {
-            self.all.send_modify(|state| {
+            self.all.state.send_modify(|state| {
                 // During a flood, a client often logs in to the process that a stranger has started.
                 if state.waiting.is_empty() || !state.trusted.contains_key(&tenant) {
                     state.trusted.insert(tenant, source);
@@ -120,19 +145,22 @@ impl Probation {
         }
     }
 
-    /// Resolves when its process has to make room.
+    /// Resolves when its process has to make room. The oldest goes first.
     pub(super) async fn overdue(&self) {
         sleep_until(self.since + GRACE).await;
-        let _ = self.all.subscribe().wait_for(|state| !state.waiting.is_empty()).await;
+        let (mut evicts_at, mut state) = (self.all.evicts_at.lock().await, self.all.state.subscribe());
+        sleep_until(*evicts_at).await;
+        let _ = state.wait_for(|state| !state.waiting.is_empty()).await;
+        *evicts_at = Instant::now() + EVICTION_INTERVAL;
     }
 }
 
 impl Drop for Probation {
     fn drop(&mut self) {
-        self.all.send_modify(|state| {
+        self.all.state.send_modify(|state| {
             if state.waiting.remove(&self.number).is_none() {
                 self.suspects.into_iter().for_each(|parties| state.blame(parties));
-                state.held -= 1;
+                state.free += 1;
                 state.grant();
             }
         });
@@ -157,7 +185,7 @@ mod tests {
             |number| (1 + number, 1 + u64::from(number % 32)),
         ];
         for flood in floods {
-            let strangers = Strangers::default();
+            let strangers = Strangers::new(0);
             let admit = |(address, tenant)| {
                 Box::pin(strangers.admit(Ipv4Addr::from_bits(address).into(), TenantId::new(tenant)))
             };
@@ -172,13 +200,25 @@ mod tests {
             drop(evicted);
             assert!(waiting.pop().unwrap().now_or_never().is_some());
             drop((waiting, held));
-            assert_eq!(strangers.0.borrow().held, 0);
+            assert_eq!(strangers.state.borrow().free, 32);
         }
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_node_with_more_memory_has_more_permits_but_replaces_their_processes_no_faster() {
+        let strangers = Strangers::new(16 << 30);
+        let admit =
+            |number| Box::pin(strangers.admit(Ipv4Addr::from_bits(number).into(), TenantId::new(number.into())));
+        let held = Vec::from_iter((0..256).map(|number| admit(number).now_or_never().flatten().unwrap()));
+        let (mut waiting, began) = (admit(256), Instant::now());
+        assert!(poll!(&mut waiting).is_pending());
+        join_all(held.iter().map(Probation::overdue)).await;
+        assert!(began.elapsed() >= GRACE + 255 * EVICTION_INTERVAL);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn the_address_of_the_last_login_goes_first_until_it_fails_to_log_in() {
-        let strangers = Strangers::default();
+        let strangers = Strangers::new(0);
         let admit =
             |address, tenant| Box::pin(strangers.admit(Ipv4Addr::from_bits(address).into(), TenantId::new(tenant)));
         admit(0, 0).await.unwrap().pass();

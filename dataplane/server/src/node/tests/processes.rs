@@ -14,7 +14,6 @@ use super::many::until_dormant;
 use super::sleep::sleepy;
 use super::*;
 use crate::layout::Users;
-use crate::tenants::STRANGERS_MAX;
 use crate::{Bounds, Child, Memory, Program, SocketMemory, Usage};
 
 /// Launcher that lets a test see, end and inflate the tenants.
@@ -225,6 +224,8 @@ async fn bounded_to(world: &World, tenants_bytes_max: u64) -> (DataNode, Arc<Wat
         ..DataNodeOptions::new(NODE, 1)
     };
     let (node, launcher) = Watching::start(world, options, &clusters).await;
+    // A process may start before its replicas are known. Its limit then rises with the next look of the watch.
+    until(async || [0, 1].map(|number| launcher.child(number).limit_mib()) == [2148; 2]).await;
     (node, launcher, clusters)
 }
 
@@ -281,6 +282,7 @@ async fn a_tenant_that_keeps_the_memory_of_an_ended_reservation_is_spared_only_f
         let (node, launcher, mut clusters) = bounded_to(&World::new(), 2048 << 20).await;
         let (red, blue) = (launcher.child(0), launcher.child(1));
         red.hold(1000);
+        red.until_judged().await;
         clusters[0].spec.memory_bytes = 8 << 20;
         assert_eq!(apply(&node, clusters.to_vec()).await, []);
         blue.hold(1024 + blue_mib);
@@ -327,13 +329,16 @@ async fn a_machine_that_lacks_memory_for_sockets_resets_clients_however_they_hav
 
 #[tokio::test]
 async fn strangers_start_a_bounded_number_of_processes_and_keep_no_client_from_another_address_out() {
+    const STRANGERS_MAX: usize = 34;
     let (world, count) = (World::new(), u32::try_from(STRANGERS_MAX).unwrap() + 8);
     let locked = |number| ClusterLayout {
         users: Users::of_default(Some(<sha2::Sha256 as sha2::Digest>::digest("secret").into())),
         ..sleepy(of_tenant(&format!("t{number}"), number))
     };
     let clusters = Vec::from_iter((1..=count).map(locked));
-    let (node, launcher) = Watching::start(&world, DataNodeOptions::new(NODE, 1), &clusters).await;
+    let mut options = DataNodeOptions::new(NODE, 1);
+    options.memory.tenants_bytes_max = STRANGERS_MAX as u64 * (64 << 20);
+    let (node, launcher) = Watching::start(&world, options, &clusters).await;
     until_dormant(&node).await;
     until(async || (launcher.children.lock().unwrap().iter()).all(|child| child.has_ended.load(Ordering::SeqCst)))
         .await;
