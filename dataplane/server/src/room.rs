@@ -36,6 +36,12 @@ impl Room {
         self.lock().entry(stream).or_insert((0, claim)).0 = wanted.bytes;
     }
 
+    /// Ends the reservation of a removed replica. The control plane may have given it away already, so what the replica still holds is
+    /// beyond the reservation of its tenant, and takes nothing from others.
+    pub(crate) fn end(&self, stream: StreamId) {
+        self.lock().entry(stream).and_modify(|(bytes, _)| *bytes = 0);
+    }
+
     pub(crate) fn remove(&self, stream: StreamId) {
         self.lock().remove(&stream);
     }

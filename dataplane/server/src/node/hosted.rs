@@ -246,7 +246,8 @@ impl Inventory {
             return services.room.remove(stream);
         };
         running.link.remove(stream);
-        // Its memory is free only then.
+        // It counts as held, and so is reported, until its memory is free.
+        services.room.end(stream);
         let ended = running.ended.after(move || services.room.remove(stream));
         tokio::spawn(ended.clone());
         self.removals.insert(stream, (Instant::now(), ended));

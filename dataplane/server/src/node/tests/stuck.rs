@@ -6,6 +6,7 @@ use std::time::Instant;
 use tenure_scripts::{CompileError, CompileInProcess, Compiler};
 use tenure_tenant::testing::{STUCK_AFTER, eval};
 
+use super::sleep::sleepy;
 use super::*;
 
 /// Compiler that uses the processor until it is released.
@@ -39,6 +40,7 @@ async fn busy(world: &World, red: &ClusterLayout, end_after: Duration) -> (DataN
     let (log, compiler) = (world.log.clone(), Arc::<Spinning>::default());
     let options = DataNodeOptions {
         end_after,
+        memory_bytes: red.spec.reserved_bytes(),
         ..DataNodeOptions::new(NODE, 1)
     };
     let node = world
@@ -67,6 +69,18 @@ async fn after_some_time(world: &World, node: &DataNode, is_so: impl Fn(&[Replic
 fn has_trouble(reports: &[ReplicaReport]) -> bool {
     let has_trouble = |report: &ReplicaReport| report.standing == Standing::Lapsed && report.trouble.is_some();
     reports.iter().any(has_trouble)
+}
+
+#[tokio::test]
+async fn a_replica_that_is_slow_to_be_removed_keeps_no_other_tenant_from_waking_into_its_reservation() {
+    let (world, blue) = (World::new(), sleepy(of_tenant("blue", 2)));
+    let (node, compiler) = busy(&world, &named("red", 1), Duration::MAX).await;
+    assert_eq!(apply(&node, vec![blue.clone()]).await, []);
+    connect(address(&blue)).await.ask("SET k v", "+OK\r\n").await;
+    assert_eq!(node.report().len(), 2, "the removed one is still there");
+    assert!(node.tenants.services.room.uncovered().is_empty());
+    compiler.is_released.store(true, Ordering::Relaxed);
+    node.stop().await;
 }
 
 #[tokio::test]
