@@ -1,6 +1,7 @@
 //! Job: one task on one stream, with the memory that is reserved for it.
 //! Guarantees that a job ends: at its deadline, when its order is withdrawn, or when it is an import and the writes of another tenant
-//! wait for its memory. Leaves to the `scheduler` when it begins.
+//! wait for its memory. It reserves more than half of the memory only for data that it is known to have, so no limit that a tenant chooses
+//! makes another wait. Leaves to the `scheduler` when it begins.
 
 use std::future::pending;
 use std::pin::pin;
@@ -120,11 +121,12 @@ impl Drop for Job<'_> {
     }
 }
 
-/// Returns the memory that a task is expected to need. `appended_bytes` is the size of all records of its stream so far.
+/// Returns the memory that a task is expected to need. `appended_bytes` is the size of all records of its stream so far, and
+/// `all_bytes` the memory of the snapshotter.
 pub(crate) fn expected_bytes<'c>(
     order: &Order,
     task: Task,
-    appended_bytes: u64,
+    (appended_bytes, all_bytes): (u64, u64),
     contents: impl Fn(StreamId) -> Option<&'c StreamContents>,
 ) -> u64 {
     let manifests = |stream| {
@@ -136,12 +138,17 @@ pub(crate) fn expected_bytes<'c>(
     // The work begins with a snapshot, which may be from before the memory limit was lowered.
     let loaded = order.sources().chain([order.stream]).flat_map(manifests);
     let loaded_bytes = loaded.map(|manifest| manifest.memory_bytes).max().unwrap_or(0);
-    match task {
-        Task::Remove | Task::SetLostAside => 0,
+    let (known_bytes, expected_bytes) = match task {
+        Task::Remove | Task::SetLostAside => (0, 0),
         Task::Begin | Task::RetryBegin => {
             // Keys of earlier sources are in memory while the next one is loaded.
             let joined_bytes = order.sources().nth(1).and(order.memory_bytes_max).unwrap_or(0);
-            loaded_bytes.saturating_add(joined_bytes).max(order.data_bytes_max())
+            let newest = order.sources().filter_map(|source| manifests(source).next_back());
+            let saved_bytes = newest.map(|newest| newest.memory_bytes).fold(0, u64::saturating_add);
+            (
+                loaded_bytes.saturating_add(joined_bytes.min(saved_bytes)),
+                loaded_bytes.saturating_add(joined_bytes).max(order.data_bytes_max()),
+            )
         }
         Task::Snapshot(_) | Task::CleanUp => {
             let covered_bytes = manifests(order.stream)
@@ -151,12 +158,22 @@ pub(crate) fn expected_bytes<'c>(
                 .saturating_sub(covered_bytes)
                 .saturating_mul(MEMORY_PER_RECORD_BYTE);
             let expected = loaded_bytes.saturating_add(added_bytes).saturating_add(UNKNOWN_BYTES);
-            expected.min(order.data_bytes_max()).max(loaded_bytes)
+            (loaded_bytes, expected.min(order.data_bytes_max()).max(loaded_bytes))
         }
-    }
+    };
+    granted_bytes(known_bytes, expected_bytes, all_bytes)
 }
 
 /// Returns the memory for the next attempt of a job that has outgrown its reservation.
-pub(crate) fn grown_bytes(reserved_bytes: u64) -> u64 {
-    reserved_bytes.max(UNKNOWN_BYTES).saturating_mul(4)
+pub(crate) fn grown_bytes(reserved_bytes: u64, all_bytes: u64) -> u64 {
+    let expected_bytes = reserved_bytes.max(UNKNOWN_BYTES).saturating_mul(4);
+    granted_bytes(reserved_bytes, expected_bytes, all_bytes)
+}
+
+/// Returns the expected memory, but at most half of all until the data is known to need that much.
+fn granted_bytes(known_bytes: u64, expected_bytes: u64, all_bytes: u64) -> u64 {
+    match known_bytes < all_bytes / 2 {
+        true => expected_bytes.min(all_bytes / 2),
+        false => expected_bytes,
+    }
 }

@@ -316,6 +316,10 @@ impl Rounds {
             if !are_parents && bytes > order.data_bytes_max() {
                 return Err(OriginError::Larger { bytes });
             }
+            let memory_bytes_max = parser.reserved_bytes;
+            if bytes > memory_bytes_max && memory_bytes_max < self.memory_bytes_max && index + 1 < sources.len() {
+                return Err(ReplayError::TooLarge { memory_bytes_max }.into());
+            }
         }
         Ok((joined, None))
     }
@@ -420,9 +424,8 @@ impl Rounds {
             return Err(OriginError::NoFile { file: file.to_owned() });
         }
         let found = self.store.objects.head(&path).await?;
-        // The scheduler has reserved this much.
-        let memory_bytes_max = order
-            .data_bytes_max()
+        let can_grow = parser.reserved_bytes < order.data_bytes_max().min(self.memory_bytes_max);
+        let memory_bytes_max = (parser.reserved_bytes.min(order.data_bytes_max()))
             .saturating_add(PARSER_BYTES)
             .min(self.memory_bytes_max);
         let unpacked_bytes = found.size.saturating_mul(COMPRESSION_RATIO_MAX);
@@ -444,6 +447,7 @@ impl Rounds {
                     ..Data::EMPTY
                 });
             }
+            Answer::TooLarge if can_grow => ReplayError::TooLarge { memory_bytes_max }.into(),
             Answer::TooLarge if memory_bytes_max == self.memory_bytes_max => OriginError::SnapshotterFull {
                 file,
                 shard,

@@ -296,13 +296,15 @@ impl Snapshotter {
             .run(&mut parser, self.orders.subscribe(), &self.starving, work)
             .await;
         // A parser that has ended may have reached the limit of its memory.
-        let needed_bytes = if parser.has_ended() { u64::MAX } else { 0 };
-        self.with(stream, |state| state.needed_bytes = needed_bytes);
+        let all_bytes = self.options.memory_bytes_max;
+        let grown_bytes = grown_bytes(job.reserved_bytes, all_bytes);
+        self.with(stream, |state| match ended {
+            _ if parser.has_ended() => state.needed_bytes = grown_bytes,
+            Ended::Done | Ended::Withdrawn => state.needed_bytes = 0,
+            Ended::Failed(_) => {}
+        });
         drop(parser);
-        let (now, can_grow) = (
-            self.rounds.clock.boot(),
-            job.reserved_bytes < self.options.memory_bytes_max,
-        );
+        let (now, can_grow) = (self.rounds.clock.boot(), job.reserved_bytes < all_bytes);
         match ended {
             Ended::Done => {
                 self.with(stream, StreamState::succeeded);
@@ -310,7 +312,7 @@ impl Snapshotter {
             }
             Ended::Withdrawn => {}
             Ended::Failed(failure) if failure.retry == Retry::WithMoreMemory && can_grow => {
-                self.with(stream, |state| state.needed_bytes = grown_bytes(job.reserved_bytes));
+                self.with(stream, |state| state.needed_bytes = grown_bytes);
                 self.list(order).await;
             }
             Ended::Failed(failure) => {
@@ -533,12 +535,13 @@ impl Snapshotter {
             };
             let appended_bytes = state.description.map_or(0, |known| known.appended_bytes);
             let contents = |stream| streams.get(&stream)?.contents.as_ref();
+            let expected_bytes = expected_bytes(order, task, (appended_bytes, self.options.memory_bytes_max), contents);
             waiting.push((order.tenant, state.short_of_room));
             Some(Due {
                 tenant: order.tenant,
                 stream: order.stream,
                 task,
-                memory_bytes: expected_bytes(order, task, appended_bytes, contents).max(state.needed_bytes),
+                memory_bytes: expected_bytes.max(state.needed_bytes),
                 worked_at: state.worked_at,
             })
         });

@@ -15,7 +15,7 @@ use super::origins::beginning;
 use super::world::{OPTIONS, World, Writer, on_thread, order_of};
 use crate::StartParser;
 use crate::failure::{Failure, Retry};
-use crate::job::{Ended, Job};
+use crate::job::{Ended, Job, grown_bytes};
 use crate::objects::PIECE_BYTES;
 use crate::parser::{Answer, Parser, ParserError};
 use crate::scheduler::{Scheduler, Task};
@@ -101,13 +101,14 @@ async fn failure_of(bad: impl FnOnce(UnixStream) + Send + 'static, timeout: Dura
 }
 
 #[tokio::test]
-async fn a_parser_that_dies_fails_only_its_job_and_the_next_one_gets_all_memory() {
+async fn a_parser_that_dies_fails_only_its_job_and_the_next_one_gets_more_memory() {
     let (failure, limits) = failure_of(drop, Duration::from_secs(60)).await;
     assert!(
         failure.contains("the process that parses the data has ended"),
         "{failure}"
     );
-    assert_eq!(limits, [SMALL_BYTES, SMALL_BYTES, SMALL_BYTES, 19 << 30, SMALL_BYTES]);
+    let more_bytes = (1 << 30) + 3 * (128 << 20);
+    assert_eq!(limits, [SMALL_BYTES, SMALL_BYTES, SMALL_BYTES, more_bytes, SMALL_BYTES]);
 }
 
 #[tokio::test]
@@ -192,6 +193,7 @@ async fn until_first_is_alive(started: &Started, is_alive: bool) {
 #[tokio::test]
 async fn a_job_that_holds_all_memory_delays_no_small_shard_and_ends_with_its_order() {
     let (world, import, started) = importing().await;
+    world.snapshotter.with(STREAM, |state| state.needed_bytes = u64::MAX);
     Writer::of(&world, OTHER, false).await.write_some(3).await;
     // Its limit is as high, but it has few keys.
     let other = wire::StreamOrder {
@@ -209,6 +211,31 @@ async fn a_job_that_holds_all_memory_delays_no_small_shard_and_ends_with_its_ord
     until_first_is_alive(&started, false).await;
     world.settle().await;
     assert!(world.reported(STREAM).removed, "a failure would have paused it");
+}
+
+#[tokio::test]
+async fn a_job_without_much_data_leaves_half_of_the_memory_to_others_whatever_the_limit_of_its_shard() {
+    let (world, import, started) = importing().await;
+    let meanwhile = async {
+        until_first_is_alive(&started, true).await;
+        Writer::of(&world, OTHER, false).await.write_some(3).await;
+        let other = wire::StreamOrder {
+            tenant: 2,
+            ..order_of(OTHER)
+        };
+        let half_bytes = world.snapshotter.options.memory_bytes_max / 2;
+        world.snapshotter.with(OTHER, |state| state.needed_bytes = half_bytes);
+        world.carry_out(&[import, other.clone()]).await;
+        assert!(!world.reported(OTHER).snapshots.is_empty());
+        world.order(&[other]);
+    };
+    tokio::join!(world.snapshotter.pass(), meanwhile);
+}
+
+#[test]
+fn a_job_gets_more_than_half_of_the_memory_only_after_it_has_outgrown_that() {
+    let grown = [1, 2, 5, 6].map(|gib| grown_bytes(gib << 30, 12 << 30) >> 30);
+    assert_eq!(grown, [4, 6, 6, 24]);
 }
 
 #[tokio::test]
