@@ -9,7 +9,7 @@ mod report;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tenure_control_model::{Admission, Change, Snapshotter, World, Write};
+use tenure_control_model::{Admission, Change, Shard, Snapshot, Snapshotter, World, Write};
 use tenure_control_store::StoreError;
 use tenure_types::NodeRole;
 use tenure_wire::control_v1 as wire;
@@ -28,6 +28,11 @@ use crate::snapshots::refusal;
 /// Maximum number of streams written in one change. The first report of a snapshotter has all streams, and other
 /// writers must not wait for long.
 const STREAMS_OF_CHANGE_MAX: usize = 100;
+
+/// Number of snapshots that the database lists for a tenant, and the least for each shard. A deletion removes them in one transaction, for
+/// which all other changes wait. Restores don't need these rows.
+const LISTED_OF_TENANT_MAX: usize = 10_000;
+const LISTED_MIN: usize = 50;
 
 /// Time for which an answer waits for a new generation.
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -168,14 +173,25 @@ fn first_store(world: &World, snapshotter: &Snapshotter) -> Option<Write> {
 /// Returns the change for a report of a stream. `None` if the stream has neither a shard nor a pending removal.
 fn change_for(world: &World, reported: StreamReport) -> Option<Write> {
     let stream = reported.saved.stream;
-    if world.shard_of(stream).is_some() {
+    if let Some(shard) = world.shard_of(stream) {
         return Some(match reported.snapshots {
-            Some(snapshots) => Write::PutSaved(reported.saved, snapshots),
+            Some(snapshots) => Write::PutSaved(reported.saved, listed(world, shard, snapshots)),
             None => Write::PutSavedFailure(stream, reported.saved.failure),
         });
     }
     let is_removed = reported.is_removed && world.removal_of(stream).is_some();
     is_removed.then_some(Write::DeleteRemoval(stream))
+}
+
+/// Returns the newest snapshots of a shard, as far as they fit into its part of its tenant's rows.
+fn listed(world: &World, shard: &Shard, mut snapshots: Vec<Snapshot>) -> Vec<Snapshot> {
+    if let Some(cluster) = world.cluster(shard.cluster).filter(|_| snapshots.len() > LISTED_MIN) {
+        let clusters = world.clusters_of(cluster.tenant);
+        let shards = clusters.flat_map(|cluster| world.shards_of(cluster.id)).count();
+        let count_max = (LISTED_OF_TENANT_MAX / shards.max(1)).max(LISTED_MIN);
+        snapshots.drain(..snapshots.len().saturating_sub(count_max));
+    }
+    snapshots
 }
 
 #[cfg(test)]
@@ -409,6 +425,22 @@ mod tests {
             after.platform, None,
             "an empty folder may be one whose volume is not mounted"
         );
+    }
+
+    #[test]
+    fn the_shards_of_a_tenant_share_its_rows_of_snapshots_and_keep_the_newest() {
+        let world = crate::testing::world();
+        let shard = world.shard_of(stream(1)).unwrap();
+        let snapshot = |keys| Snapshot {
+            lsn: None,
+            written_at: crate::testing::NOW,
+            begun_at: crate::testing::NOW,
+            keys,
+            bytes: 0,
+            file: String::new(),
+        };
+        let listed = listed(&world, shard, (0..6000).map(snapshot).collect());
+        assert_eq!((listed.len(), listed[0].keys), (5000, 1000));
     }
 
     #[tokio::test]

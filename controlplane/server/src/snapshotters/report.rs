@@ -12,7 +12,7 @@ use crate::convert::{InvalidField, invalid, truncated};
 
 /// Maximum number of streams in one report.
 const STREAMS_MAX: usize = 100_000;
-/// Maximum number of snapshots stored per stream, the newest: one per hour for more than a year.
+/// Maximum number of snapshots read per stream, the newest.
 const SNAPSHOTS_MAX: usize = 10_000;
 
 /// Report of a snapshotter.
