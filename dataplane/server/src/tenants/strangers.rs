@@ -209,10 +209,12 @@ mod tests {
         let strangers = Strangers::new(16 << 30);
         let admit =
             |number| Box::pin(strangers.admit(Ipv4Addr::from_bits(number).into(), TenantId::new(number.into())));
-        let held = Vec::from_iter((0..256).map(|number| admit(number).now_or_never().flatten().unwrap()));
+        let held = tokio::time::timeout(GRACE, join_all((0..256).map(admit)))
+            .await
+            .unwrap();
         let (mut waiting, began) = (admit(256), Instant::now());
         assert!(poll!(&mut waiting).is_pending());
-        join_all(held.iter().map(Probation::overdue)).await;
+        join_all(held.iter().flatten().map(Probation::overdue)).await;
         assert!(began.elapsed() >= GRACE + 255 * EVICTION_INTERVAL);
     }
 

@@ -372,6 +372,22 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "node::tests::processes::a_tenant_that_keeps_the_memory_of_an_ended_reservation_is_spared_only_for_one_that_is_far_beyond",
     },
     Mutation {
+        name: "removal-ends-reservation",
+        file: "dataplane/server/src/node/hosted.rs",
+        text: "services.room.end(stream);",
+        without: "",
+        target: "--package tenure-server --lib",
+        test: "node::tests::stuck::a_replica_that_is_slow_to_be_removed_keeps_no_other_tenant_from_waking_into_its_reservation",
+    },
+    Mutation {
+        name: "job-leaves-half",
+        file: "dataplane/snapshots/src/job.rs",
+        text: "true => expected_bytes.min(all_bytes / 2),",
+        without: "true => expected_bytes,",
+        target: "--package tenure-snapshots --lib",
+        test: "tests::parsers::a_job_without_much_data_leaves_half_of_the_memory_to_others_whatever_the_limit_of_its_shard",
+    },
+    Mutation {
         name: "strangers-leave-marks",
         file: "dataplane/server/src/tenants/strangers.rs",
         text: "one.min(other), one.max(other))",
