@@ -84,7 +84,7 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Service {
     pub(crate) shared: Shared,
-    limits: rate::Limits,
+    pub(crate) limits: rate::Limits,
     /// Permits to wait for the end of an operation.
     pub(crate) waiting: Semaphore,
     /// Number of these permits per caller.

@@ -1,4 +1,4 @@
-//! Rate limits for requests, changes and failed logins.
+//! Rate limits for requests, changes, new shards and failed logins.
 //! Memory is bounded, whatever the number of keys and addresses. The clock is passed in. Each control plane counts for
 //! itself, so several together allow more.
 
@@ -29,6 +29,10 @@ const REQUESTS_PER_CHANGE: u32 = 50;
 /// Burst of changes, in seconds of the request rate.
 const CHANGES_BURST_SECONDS: NonZeroU32 = NonZeroU32::new(10).unwrap();
 
+/// Burst of new shards, which is more than a cluster can have. After it they have the rate of changes: each takes a stream number for good,
+/// and leaves rows of usage.
+const SHARDS_BURST: NonZeroU32 = NonZeroU32::new(10_000).unwrap();
+
 /// Number of keys or networks from which idle ones are removed from memory.
 const ENTRIES_MAX: usize = 10_000;
 
@@ -37,6 +41,7 @@ pub(crate) struct Limits {
     callers: KeyedLimiter<Account>,
     /// Also by whether they are commands for a cluster: browsing keys must not keep a tenant from a failover.
     changes: KeyedLimiter<(Account, bool)>,
+    shards: KeyedLimiter<TenantKey>,
     /// `None`: all networks together that have no entry of their own.
     logins: KeyedLimiter<Option<Network>>,
 }
@@ -53,6 +58,7 @@ impl Limits {
                 clock,
                 changes.allow_burst(per_second.saturating_mul(CHANGES_BURST_SECONDS)),
             ),
+            shards: KeyedLimiter::new(clock, changes.allow_burst(SHARDS_BURST)),
             callers: KeyedLimiter::new(clock, Quota::per_second(per_second).allow_burst(per_second)),
             logins: KeyedLimiter::new(clock, one_a_second.allow_burst(FAILED_LOGINS)),
         }
@@ -71,6 +77,12 @@ impl Limits {
             Caller::Platform(_) => Ok(()),
         };
         counted.map_err(|wait| too_many(wait, &account.message("changes")))
+    }
+
+    /// Counts shards that a key of this tenant creates.
+    pub(crate) fn new_shards(&self, tenant: TenantKey, count: u16) -> Result<(), ApiError> {
+        let counted = NonZeroU32::new(count.into()).map_or(Ok(()), |count| self.shards.count_many(&tenant, count));
+        counted.map_err(|wait| too_many(wait, "this tenant has created too many shards lately"))
     }
 
     /// Counts a failed login from this address. Valid keys are still accepted from there.
@@ -165,12 +177,16 @@ impl<K: Hash + Eq + Clone> KeyedLimiter<K> {
 
     /// Counts an event. `Err` has the time to wait.
     fn count(&self, key: &K) -> Result<(), Duration> {
+        self.count_many(key, NonZeroU32::MIN)
+    }
+
+    /// Counts all of these events, or none. More than a burst never pass.
+    fn count_many(&self, key: &K, count: NonZeroU32) -> Result<(), Duration> {
         if self.limiter.len() >= ENTRIES_MAX {
             self.limiter.retain_recent();
         }
-        self.limiter
-            .check_key(key)
-            .map_err(|refused| refused.wait_time_from(self.clock.now()))
+        let counted = self.limiter.check_key_n(key, count).map_err(|_| Duration::MAX)?;
+        counted.map_err(|refused| refused.wait_time_from(self.clock.now()))
     }
 
     fn has_free_entry(&self) -> bool {
@@ -250,6 +266,16 @@ mod tests {
             clock.advance(Duration::from_secs(1));
             limits.request(same).unwrap();
         }
+    }
+
+    #[test]
+    fn a_tenant_creates_only_one_shard_a_second_after_its_burst() {
+        let ((clock, limits), [red, blue]) = (limits(50), [1, 2].map(TenantKey::new));
+        (0..50).for_each(|_| limits.new_shards(red, 200).unwrap());
+        assert_eq!(limits.new_shards(red, 200).unwrap_err().retry_after, Some(201));
+        limits.new_shards(blue, 200).unwrap();
+        clock.advance(Duration::from_secs(200));
+        limits.new_shards(red, 200).unwrap();
     }
 
     #[test]

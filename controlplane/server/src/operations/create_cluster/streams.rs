@@ -34,6 +34,9 @@ fn numbered(groups: &[GroupId], first: u32) -> Vec<StreamId> {
 /// another shard, which the database does not know because it is an older copy.
 pub(crate) async fn allocate(call: &Call, shards: u16) -> Result<Vec<StreamId>, ApiError> {
     let groups = log_groups(call).await?;
+    if let Some(tenant) = call.key.tenant {
+        call.service.limits.new_shards(tenant, shards)?;
+    }
     for _ in 0..STREAM_ATTEMPTS_MAX {
         let first = first_number(call, shards).await?;
         let streams = numbered(&spread(&groups, &call.view.shards, shards, first), first);
