@@ -65,7 +65,7 @@ pub use plugin::{
 };
 pub use ports::{ForeignPort, PortOwner, RestingPort};
 pub use process::Process;
-pub use quota::{QuotaExceeded, check_ports, check_quotas, quota_use, removals_over_quota, stored_share};
+pub use quota::{QuotaExceeded, check_ports, check_quotas, counted_spec, quota_use, removals_over_quota, stored_share};
 pub use record::{AuditRow, Event, Remembered};
 pub use resharding::{Lineage, Phase, Resharding, Stage, common_slots};
 pub use snapshot::{ListedSnapshot, Moments, Removal, SavedPoint, SavedStream, Snapshot, SnapshotFailure, Snapshotter};

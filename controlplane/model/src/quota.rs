@@ -30,7 +30,7 @@ pub fn quota_use(world: &World, reports: &[&NodeReport], tenant: &Tenant, quota:
     };
     // A cluster that is resharded counts once, with the larger of its two settings.
     let of_spec = |cluster: &Cluster, of: fn(&ClusterSpec) -> u64| {
-        of(&cluster.reserving_spec()).max(cluster.resharding.map_or(0, |resharding| of(&resharding.other)))
+        of(&counted_spec(world, cluster)).max(cluster.resharding.map_or(0, |resharding| of(&resharding.other)))
     };
     let used = match quota {
         Quota::Clusters => of_clusters(&|_| 1),
@@ -47,6 +47,17 @@ pub fn quota_use(world: &World, reports: &[&NodeReport], tenant: &Tenant, quota:
     };
     let max = tenant.spec.quota(quota);
     QuotaUse { quota, max, used }
+}
+
+/// Returns the settings with which a cluster counts. Replicas that it no longer asks for count until they are removed.
+pub fn counted_spec(world: &World, cluster: &Cluster) -> ClusterSpec {
+    let (spec, shards) = (cluster.reserving_spec(), world.shards_of(cluster.id));
+    let members = shards.map(|shard| world.settled_members_of(shard.id).count()).max();
+    let replicas = members.and_then(|members| members.checked_sub(1)?.try_into().ok());
+    ClusterSpec {
+        replicas: replicas.unwrap_or(0).max(spec.replicas),
+        ..spec
+    }
 }
 
 /// Checks that a tenant may have a cluster with the settings `new`: a further one, or in place of one with the settings `old`.

@@ -21,6 +21,7 @@ use serde_json::{Map, Value};
 use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{
     Change, Cluster, ClusterId, ClusterState, Expect, Lock, Lowered, NodeReport, Operation, Plugin, Role, Write,
+    counted_spec,
 };
 use tenure_types::{Allowed, ClusterMode, ClusterSpec, StreamId, User};
 
@@ -305,6 +306,7 @@ fn plan(
         return Decision::of_cluster(view, change, before.id, running);
     }
     call.require_idle(view, before, "it cannot be changed")?;
+    replicas::check_room_to_stay_awake(view, &view.after(&change), before)?;
     if reshards {
         checks::check_resharding(view, before, &new)?;
         settings::permit(call, view, call.tenant(view)?, &new, Some(&old))?;
@@ -318,8 +320,8 @@ fn plan(
     }
     let tenant = call.tenant(view)?;
     settings::permit(call, view, tenant, &new, Some(&old))?;
-    // Replicas that are added together with a lower limit count with the old one, which may stay.
-    settings::check_limits(view, tenant, &after.reserving_spec(), Some(&reserved))?;
+    // Replicas that are added together with a lower limit count with the old one, which may stay. Those that go get a higher one first.
+    settings::check_limits(view, tenant, &counted_spec(view, &after), Some(&reserved))?;
     make_room(view, &mut change, &mut after, &reserved)?;
     if new.mode() == ClusterMode::Cluster {
         change.writes.extend(replicas::own_ports(&view.after(&change), &after)?);
@@ -351,7 +353,12 @@ pub(crate) fn resize(view: &View, before: &Cluster, memory_bytes: u64) -> Result
         after.held_memory_bytes = Some(before.spec.memory_bytes);
     }
     let tenant = view.tenant(before.tenant).ok_or_else(ApiError::internal)?;
-    settings::check_limits(view, tenant, &after.spec, Some(&before.spec))?;
+    let counted = counted_spec(view, before);
+    let wanted = ClusterSpec {
+        memory_bytes,
+        ..counted
+    };
+    settings::check_limits(view, tenant, &wanted, Some(&counted))?;
     // Quotas and room were checked in this generation.
     let mut change = Change::from(Write::ExpectGeneration(view.generation)).with(Write::cluster(after.clone()));
     make_room(view, &mut change, &mut after, &before.spec)?;

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_admin::reason;
-use tenure_control_model::{Cluster, Members, PlacementRequest, Replica, ReplicaState, Shard, Write, complete, size};
+use tenure_control_model::{
+    Cluster, Members, PlacementRequest, Replica, ReplicaState, Shard, Standing, Write, complete, size,
+};
 
 use crate::moves::{Move, Planner, Target};
 use crate::service::{ApiError, Code};
@@ -100,6 +102,30 @@ pub(super) fn too_large<'v>(view: &'v View, cluster: &Cluster) -> Vec<(&'v Shard
     all.into_iter().filter_map(lacks).collect()
 }
 
+/// Checks that the nodes have room for a cluster that a change keeps from sleeping, for good or for a while. A node holds the memory of such a
+/// replica without asking, so it must not be overcommitted.
+pub(super) fn check_room_to_stay_awake(view: &View, changed: &View, cluster: &Cluster) -> Result<(), ApiError> {
+    let mut shards = view.shards_of(cluster.id);
+    if view.options.sleep_overcommit.get() == 1
+        || !shards.any(|shard| view.can_sleep(shard) && !changed.can_sleep(shard))
+    {
+        return Ok(());
+    }
+    let has_room = |shard, replica: &Replica| {
+        let seen = view.seen(shard, replica.node);
+        seen.is_some_and(|seen| matches!(seen.standing, Standing::Primary | Standing::Replica))
+    };
+    let mut lacking = too_large(changed, cluster).into_iter();
+    let Some((shard, replica, bytes)) = lacking.find(|(shard, replica, _)| !has_room(shard, replica)) else {
+        return Ok(());
+    };
+    let (node, bytes, name) = (data_node(replica.node), size(bytes), &shard.name);
+    let detail = format!(
+        "the change keeps the cluster awake, and {node} lacks {bytes} for shard {name}: wake it first with any command, which moves it to a node with room"
+    );
+    Err(ApiError::new(Code::NoCapacity, detail))
+}
+
 fn is_going(view: &View, replica: &Replica) -> bool {
     replica.state == ReplicaState::Leaving || view.successor_of(replica).is_some()
 }
@@ -170,4 +196,35 @@ fn best_first<'v>(view: &'v View, shard: &Shard) -> Vec<&'v Replica> {
     let mut members = Vec::from_iter(members.into_iter().map(shares_zone));
     members.sort_by_key(|(shares_zone, replica)| (rank(replica), *shares_zone));
     members.into_iter().map(|(_, replica)| replica).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_control_model::{Change, World};
+
+    use super::*;
+    use crate::Options;
+    use crate::testing::{SHOP, asleep};
+
+    #[test]
+    fn a_sleeping_cluster_is_kept_awake_only_if_its_nodes_have_room() {
+        let (mut world, observed) = asleep();
+        let options = Options {
+            sleep_overcommit: 4.try_into().unwrap(),
+            ..Options::default()
+        };
+        let is_allowed = |world: &World| {
+            let (view, mut awake) = (View::of(world, &observed, &options), world.clusters[SHOP].clone());
+            awake.spec.sleep_after_seconds = None;
+            let changed = view.after(&Change::from(Write::cluster(awake)));
+            check_room_to_stay_awake(&view, &changed, &world.clusters[SHOP]).is_ok()
+        };
+        assert!(is_allowed(&world));
+        world.nodes[0].memory_bytes = 6 << 20;
+        assert!(!is_allowed(&world));
+        for replica in [0, 1] {
+            world.reports[0].replicas[replica].standing = Standing::Replica;
+        }
+        assert!(is_allowed(&world), "its node has given it the memory already");
+    }
 }

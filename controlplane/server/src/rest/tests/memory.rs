@@ -323,6 +323,23 @@ async fn replicas_that_come_with_a_lower_limit_need_the_quota_for_the_old_one() 
 }
 
 #[tokio::test]
+async fn surplus_replicas_count_for_the_quota_until_they_are_removed() {
+    let mut fleet = Fleet::new().await;
+    fleet.create("shop", 1, 2, 1024).await;
+    let quota = json!({"memory_bytes_max": 3 * 1024 * MIB});
+    fleet.patch("/v1/tenants/demo", &quota).await;
+    let alone = |mib| json!({"memory_bytes": mib * MIB, "replicas": 0});
+    assert_eq!(fleet.patch(SHOP, &alone(2048)).await.code(), "quota-exceeded");
+    fleet.busy.insert(1);
+    let reply = fleet.patch(SHOP, &alone(256)).await;
+    fleet.detail_after(5, &reply).await;
+    assert_eq!(fleet.quota_used_mib().await, 3 * 1024);
+    fleet.busy.clear();
+    assert_eq!(fleet.finish(&reply).await["state"], "SUCCEEDED");
+    assert_eq!(fleet.quota_used_mib().await, 256);
+}
+
+#[tokio::test]
 async fn a_step_down_is_taken_back_if_the_shard_fills_meanwhile_and_refuses_no_change() {
     for is_changed in [false, true] {
         let mut fleet = Fleet::growing(json!({})).await;
