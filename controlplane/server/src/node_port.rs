@@ -236,6 +236,7 @@ pub(crate) async fn renew_expired(
         silences: BTreeMap::new(),
         allocations: Arc::default(),
         focus: None,
+        turns: Arc::default(),
         stalled_from: None,
     };
     let renew = async |socket: TcpStream, ip: IpAddr| {

@@ -214,6 +214,7 @@ impl Reconcilers {
             self.presence.forget_states();
             return Ok(());
         };
+        view.turns = Arc::clone(&leading.turns.last);
         let view = leading.focus.next_until_quiet(&view);
         // First, because the replicas wait only a sixth of a lease for it.
         let failover = leading.failover.act(&shared, &view);
@@ -283,7 +284,7 @@ impl Leading {
         if self.generation.may_change(view) {
             self.streams.act(&shared.log, view);
             // First within its tenant, because writes may wait for it.
-            changes.splice(..0, self.memory.plan(view, &shared.history, &self.turns));
+            changes.splice(..0, self.memory.plan(view, &shared.history));
             changes.extend(self.driver.plan(view));
             changes.extend(self.spread.plan(view));
             self.retired.act(shared, view).await;

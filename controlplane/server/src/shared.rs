@@ -89,6 +89,7 @@ impl Shared {
         View {
             world,
             focus: None,
+            turns: Arc::default(),
             awaits_bulletin: self.awaits_bulletin.load(Ordering::Relaxed),
             allocations: Arc::clone(&self.allocations),
             stalled_from: stalls.into_iter().flatten().min(),

@@ -59,6 +59,7 @@ impl View {
             silences: world.nodes.iter().map(silence).collect(),
             allocations: Arc::default(),
             focus: None,
+            turns: Arc::default(),
             awaits_bulletin: false,
             stalled_from: None,
         }

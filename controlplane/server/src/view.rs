@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tenure_control_model::{
     Change, Cluster, ClusterId, Event, EventId, LeftBehind, Node, NodePolicy, NodeReport, Replica, ReplicaSeen,
-    ReplicaState, Shard, Standing, StreamSeen, Tenant, World, quota_use,
+    ReplicaState, Shard, Standing, StreamSeen, Tenant, TenantKey, World, quota_use,
 };
 use tenure_types::{BootTime, Check, Epoch, NodeId, Owner, Quota, QuotaUse, WallTime};
 
@@ -37,6 +37,8 @@ pub(crate) struct View {
     pub(crate) world: World,
     /// Clusters that a loop has to look at; `None` for all. Lookups are not limited to them.
     pub(crate) focus: Option<Arc<BTreeSet<ClusterId>>>,
+    /// Number of the last turn of each tenant that has had a change lately. `None` is the platform.
+    pub(crate) turns: Arc<BTreeMap<Option<TenantKey>, u64>>,
     pub(crate) allocations: Arc<Allocations>,
     /// Time from which this process may lack reports that nodes have sent. `None` while all control planes keep up.
     pub(crate) stalled_from: Option<WallTime>,

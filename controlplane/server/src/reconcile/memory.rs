@@ -2,13 +2,15 @@
 //! little use. Guarantees that a step stays within the bounds, the tenant's quotas and the room of the nodes, that each step is an event, and that
 //! a lower limit counts only once the nodes have confirmed it. Leaves to the data nodes that writes wait for a step.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tenure_control_model::{Change, Cluster, ClusterId, ClusterState, Operation, Shard, Standing, Write, size};
+use tenure_control_model::{
+    Change, Cluster, ClusterId, ClusterState, Operation, Shard, Standing, TenantKey, Write, size,
+};
 use tenure_types::BootTime;
 
-use super::turns::{Turns, expects_generation};
+use super::turns::expects_generation;
 use crate::history::History;
 use crate::operations::update_cluster::lowering::{Lowering, confirmed};
 use crate::operations::update_cluster::{UpdateCluster, resize};
@@ -22,7 +24,8 @@ const FULL_PERCENT: u64 = 95;
 /// Share of the reads of a minute that a full cache has to miss before it grows, in percent, and their minimum number.
 const MISSES_PERCENT: f32 = 10.0;
 const MISSES_MIN: f32 = 100.0;
-/// Interval between attempts to grow from the same limit. Longer by as much for every ten clusters that can't, since each attempt tries placements.
+/// Interval between attempts to grow from the same limit. Each attempt tries placements, so it is longer by as much for every ten
+/// clusters of the tenant that can't grow, or for every ten tenants that have such.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a move was cancelled, in which the tenant can change the bounds.
 const CANCEL_PAUSE: Duration = Duration::from_secs(10);
@@ -41,11 +44,10 @@ enum Finding {
 
 impl Memory {
     /// Returns the events about clusters that can't grow, and one step at most: the next one has to count with it.
-    pub(super) fn plan(&mut self, view: &View, history: &History, turns: &Turns) -> Vec<Change> {
+    pub(super) fn plan(&mut self, view: &View, history: &History) -> Vec<Change> {
         view.forget_deleted(&mut self.0);
-        let (mut changes, mut clusters) = (Vec::new(), Vec::from_iter(view.clusters_in_focus()));
-        clusters.sort_by_cached_key(|cluster| turns.rank(Some(cluster.tenant)));
-        for cluster in clusters {
+        let mut changes = Vec::new();
+        for cluster in view.clusters_in_focus() {
             changes.extend(self.plan_cluster(view, history, cluster));
             if changes.last().is_some_and(expects_generation) {
                 break;
@@ -94,14 +96,22 @@ impl Memory {
                 Some(change.with(event(view, cluster, "memory-growing", &message)))
             }
             Err(obstacle) => {
-                let stuck = self.0.values().map(|known| u32::from(known.0 == finding)).sum::<u32>();
-                let pause = RETRY_INTERVAL * (1 + stuck / 10);
+                let stuck = self.0.iter().filter(|(_, known)| known.0 == finding);
+                let tenants = stuck.filter_map(|(id, _)| Some(view.cluster(*id)?.tenant));
+                let pause = retry_interval(cluster.tenant, tenants.collect());
                 let is_news = self.0.insert(id, after(finding, pause)).is_none();
                 let message = format!("cannot grow beyond {}, although {reason}: {obstacle}", size(limit));
                 is_news.then(|| event(view, cluster, "memory-stuck", &message).into())
             }
         }
     }
+}
+
+/// Returns the time until the next attempt of a tenant's cluster. `stuck` has the tenant of each cluster that can't grow.
+fn retry_interval(tenant: TenantKey, stuck: Vec<TenantKey>) -> Duration {
+    let own = stuck.iter().filter(|other| **other == tenant).count();
+    let count = own.max(BTreeSet::from_iter(stuck).len());
+    RETRY_INTERVAL * u32::try_from(1 + count / 10).unwrap_or(u32::MAX)
 }
 
 /// Memory that a shard uses, or needs for writes that wait.
@@ -206,4 +216,16 @@ fn updates(operation: &Operation) -> bool {
 fn event(view: &View, cluster: &Cluster, kind: &str, message: &str) -> Write {
     let message = format!("the memory of cluster {} {message}", view.cluster_path(cluster));
     Write::AddEvent(view.event(kind, Some(cluster), message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clusters_that_cannot_grow_delay_only_the_attempts_of_their_own_tenant() {
+        let [red, blue] = [1, 2].map(TenantKey::new);
+        let seconds = [red, blue].map(|tenant| retry_interval(tenant, vec![red; 98]).as_secs());
+        assert_eq!(seconds, [10, 1]);
+    }
 }

@@ -13,7 +13,7 @@ use crate::view::View;
 /// Maximum number of replicas of a tenant on a node that one pass tries to place.
 const TRIED_MAX: usize = 8;
 
-/// Plans a move off a node whose awake replicas exceed its memory.
+/// Plans a move off a node whose awake replicas exceed its memory. The tenant that has waited longest goes first.
 pub(super) fn plan(view: &View) -> Vec<Change> {
     // Clusters that are out of focus are asleep.
     let mut replicas = BTreeMap::<NodeId, Vec<&Replica>>::new();
@@ -22,13 +22,12 @@ pub(super) fn plan(view: &View) -> Vec<Change> {
     }
     let live = replicas.iter().filter(|(node, _)| view.is_alive(**node));
     // One at a time, because each move needs the next generation.
-    Vec::from_iter(
-        live.filter_map(|(node, replicas)| plan_move(view, view.node(*node)?, replicas))
-            .take(1),
-    )
+    let planned = live.filter_map(|(node, replicas)| plan_move(view, view.node(*node)?, replicas));
+    Vec::from_iter(planned.min_by_key(|(turn, _)| *turn).map(|(_, change)| change))
 }
 
-fn plan_move(view: &View, node: &Node, replicas: &[&Replica]) -> Option<Change> {
+/// Returns a move with the turn of its tenant.
+fn plan_move(view: &View, node: &Node, replicas: &[&Replica]) -> Option<(u64, Change)> {
     let stays = |replica: &&Replica| replica.state == ReplicaState::Wanted && view.successor_of(replica).is_none();
     let staying = || {
         let replicas = replicas.iter().copied().filter(stays);
@@ -64,10 +63,12 @@ fn plan_move(view: &View, node: &Node, replicas: &[&Replica]) -> Option<Change> 
     let awake = awake.filter(|_| is_race);
     let inventory = Inventory::counting(view, |node| view.is_alive(node.id), |shard| needed_bytes(view, shard));
     let mut planner = Planner::with(view, inventory);
-    let mut candidates = in_turns(view, waiting.chain(awake));
-    let planned = candidates.find_map(|shard| planner.place(shard, node.id, Target::Anywhere).ok())?;
+    let (turn, planned) = in_turns(view, waiting.chain(awake)).find_map(|shard| {
+        let turn = view.turn_of(view.cluster(shard.cluster)?.tenant);
+        Some((turn, planner.place(shard, node.id, Target::Anywhere).ok()?))
+    })?;
     let writes = planned.begin(view, &format!("{} had no memory to wake it", data_node(node.id)));
-    Some(Change { writes: writes.into() })
+    Some((turn, Change { writes: writes.into() }))
 }
 
 /// Returns the first shard of each tenant, then the second, and so on. Those that fit nowhere thus hold up no other tenant.
@@ -100,6 +101,7 @@ mod tests {
 
     use super::*;
     use crate::Options;
+    use crate::reconcile::turns::Turns;
     use crate::testing::{asleep, refusal, stream};
 
     #[test]
@@ -136,6 +138,31 @@ mod tests {
         assert_eq!(moved(&world), [(world.shards[1].id, 3)]);
         world.nodes[2].memory_bytes = 3 << 20;
         assert_eq!(moved(&world), [], "no node has room");
+    }
+
+    #[test]
+    fn a_tenant_that_has_had_a_move_waits_for_one_that_has_not() {
+        let (mut world, observed) = asleep();
+        let mut blue = world.clusters[0].clone();
+        (blue.id, blue.tenant) = (ClusterId::new(2), TenantKey::new(2));
+        world.shards[1].cluster = blue.id;
+        world.clusters.push(blue);
+        world.nodes[0].memory_bytes = 1 << 20;
+        for number in [1, 2] {
+            world.reports[0].replicas[number as usize - 1].standing = Standing::Loading;
+            let waits = refusal(Some(stream(number)), "waiting for memory");
+            world.reports[0].refusals.push(waits);
+        }
+        let (mut view, mut turns) = (View::of(&world, &observed, &Options::default()), Turns::default());
+        for shard in [0, 1, 0] {
+            view.turns = turns.last.clone();
+            let changes = turns.order(plan(&view), view.boot);
+            // A pass without a change, as while replacements pause, forgets nothing.
+            turns.order(Vec::new(), view.boot);
+            let moves =
+                |write: &Write| matches!(write, Write::PutReplica(new, _) if new.shard == world.shards[shard].id);
+            assert!(changes[0].writes.iter().any(moves));
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! transactions and a bounded number of rows for each tenant.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_control_model::{Change, ClusterId, ShardId, TenantKey, Write};
@@ -12,19 +13,23 @@ use tenure_types::BootTime;
 const EVENTS_MAX: usize = 2000;
 const EVENTS_WINDOW: Duration = Duration::from_secs(600);
 
+/// Time without a turn after which the earlier ones are forgotten. Longer than any pause of a reconciler between two changes.
+const FORGET_AFTER: Duration = Duration::from_secs(60);
+
 /// State between two passes.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     /// Tenants that have had a generation, with the number of their last turn. `None` is the platform.
-    last: BTreeMap<Option<TenantKey>, u64>,
+    pub(super) last: Arc<BTreeMap<Option<TenantKey>, u64>>,
     count: u64,
+    last_at: Option<BootTime>,
     /// Start of the window, and the events of each tenant in it.
     events: Option<(BootTime, BTreeMap<TenantKey, usize>)>,
 }
 
 impl Turns {
     /// Returns a key that sorts the tenant first which has waited longest.
-    pub(super) fn rank(&self, tenant: Option<TenantKey>) -> u64 {
+    fn rank(&self, tenant: Option<TenantKey>) -> u64 {
         self.last.get(&tenant).copied().unwrap_or(0)
     }
 
@@ -48,10 +53,17 @@ impl Turns {
         });
         match changes.first().filter(|change| expects_generation(change)) {
             Some(first) => {
-                self.count += 1;
-                self.last.insert(tenant_of(first), self.count);
+                (self.count, self.last_at) = (self.count + 1, Some(now));
+                Arc::make_mut(&mut self.last).insert(tenant_of(first), self.count);
             }
-            None => self.last.clear(),
+            None if self
+                .last_at
+                .take_if(|at| now.elapsed_since(*at) >= FORGET_AFTER)
+                .is_some() =>
+            {
+                self.last = Arc::default()
+            }
+            None => {}
         }
         self.events
             .take_if(|(began, _)| now.elapsed_since(*began) >= EVENTS_WINDOW);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_control_model::{Cluster, ClusterId, Replica, Shard, World};
+use tenure_control_model::{Cluster, ClusterId, Replica, Shard, TenantKey, World};
 use tenure_types::{BootTime, NodeId};
 
 use super::View;
@@ -58,11 +58,21 @@ impl Focus {
 }
 
 impl View {
-    /// Returns the clusters in focus, ordered by id.
+    /// Returns a key that sorts the tenant first which has waited longest.
+    pub(crate) fn turn_of(&self, tenant: TenantKey) -> u64 {
+        self.turns.get(&Some(tenant)).copied().unwrap_or(0)
+    }
+
+    /// Returns the clusters in focus, by the turns of their tenants and then by id. So a reconciler that makes one change in a pass serves
+    /// tenants in turns.
     pub(crate) fn clusters_in_focus(&self) -> impl Iterator<Item = &Cluster> {
         let ids = self.focus.iter().flat_map(|ids| ids.iter());
         let all = self.focus.is_none().then_some(&self.clusters).into_iter().flatten();
-        all.chain(ids.filter_map(|id| self.cluster(*id)))
+        let mut all = Vec::from_iter(all.chain(ids.filter_map(|id| self.cluster(*id))));
+        if !self.turns.is_empty() {
+            all.sort_by_cached_key(|cluster| self.turn_of(cluster.tenant));
+        }
+        all.into_iter()
     }
 
     /// Returns their shards in all stages.
