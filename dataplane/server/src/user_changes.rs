@@ -1,14 +1,19 @@
 //! Changes of users that clients request. The control plane makes them, and they come back in the desired state.
-//! Guarantees that a change ends at once if the node has no session. Leaves its deadline to the tenant.
+//! Guarantees that a change ends at once if the node has no session. Leaves the deadline of its client to the tenant.
 
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use tenure_tenant::messages::{ChangeError, Protobuf};
 use tenure_wire::control_v1::{UserChange, UserChanged};
+use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::generated::nodes_client::NodesClient;
+
+/// Timeout of a call. Its client has given up long before.
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Way to the control plane for changes of users.
 #[derive(Debug, Default)]
@@ -35,7 +40,8 @@ async fn call(channel: Option<Channel>, change: UserChange) -> Result<UserChange
         reason: reason.to_owned(),
     };
     let mut client = NodesClient::new(channel.ok_or(ChangeError::NoSession)?);
-    match client.change_users(change).await {
+    let answer = timeout(CALL_TIMEOUT, client.change_users(change)).await;
+    match answer.map_err(|_| unconfirmed("the control plane does not answer"))? {
         Ok(changed) => Ok(changed.into_inner()),
         Err(status) if status.code() == Code::InvalidArgument => Err(ChangeError::Refused {
             reason: status.message().to_owned(),

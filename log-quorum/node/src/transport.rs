@@ -225,6 +225,8 @@ impl Transport {
             .http2_keepalive_timeout(Some(SERVER_SILENCES * self.timeouts.silence))
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            // Callers are nodes, which close a reader when its tenant does. After 20 of those at once, the default ends the connection of all.
+            .http2_max_pending_accept_reset_streams(Some(usize::MAX))
     }
 
     /// Returns those of the incoming connections whose callers have authenticated. They leave the lobby.

@@ -94,8 +94,8 @@ pub(super) struct Inbox {
     pub(super) services: Arc<Services>,
     pub(super) watcher: Arc<Watcher>,
     pub(super) child: OnceLock<Arc<dyn Child>>,
-    /// Bounds that the process has got last, and the time at which it last had their whole reservation.
-    pub(super) bounds: Mutex<Option<(Bounds, Instant)>>,
+    /// Bounds of the process, the time at which it last had their whole reservation, and the bounds that the kernel has got last.
+    pub(super) bounds: Mutex<Option<(Bounds, Instant, Bounds)>>,
     /// Notified when the process turns out not to be only for strangers.
     pub(super) needed: Notify,
     /// Set once, when the process has to end.
@@ -131,6 +131,8 @@ struct Known {
     keys: Keys,
     renewals: Vec<Renewal>,
     load: Option<TenantLoad>,
+    /// Sum of the memory that `replicas` have reported.
+    reported_bytes: u64,
     /// Streams that the tenant has called stuck, and those that the reports have as stuck.
     stuck: BTreeSet<StreamId>,
     reported_stuck: BTreeSet<StreamId>,
@@ -144,6 +146,8 @@ struct Granted {
     cluster: Arc<ClusterLayout>,
     /// Ticks since the order to remove the replica.
     removal_ticks: Option<u32>,
+    /// Memory in its last report.
+    reported_bytes: u64,
 }
 
 impl Services {
@@ -206,17 +210,21 @@ impl Inbox {
     }
 
     pub(super) fn receive(self: &Arc<Self>, notice: Notice) {
+        let bytes_max = self.bounds().map_or(0, |bounds| bounds.memory_bytes_max);
         let (services, mut known) = (&*self.services, lock(&self.known));
         match notice {
             Notice::Reports { reports, mut gone } => {
                 // The report of a removed replica stays until its memory is free: see `revoke`.
                 gone.retain(|stream| (known.replicas.get(stream)).is_some_and(|own| own.removal_ticks.is_none()));
                 gone.retain(|stream| !services.room.is_held(*stream));
-                let reports = reports.into_iter().filter_map(|report| known.checked(report));
+                let reports = reports
+                    .into_iter()
+                    .filter_map(|report| known.checked(report, bytes_max));
                 services.reports.replace(reports.collect(), gone);
             }
             Notice::Dormant(report) => {
-                (known.checked(report).into_iter()).for_each(|report| services.reports.put_dormant_if_hosted(report));
+                (known.checked(report, bytes_max).into_iter())
+                    .for_each(|report| services.reports.put_dormant_if_hosted(report));
             }
             Notice::Stuck(streams) => {
                 known.stuck = streams.into_iter().filter(|stream| known.has(*stream)).collect();
@@ -286,10 +294,12 @@ impl Inbox {
                 let permit = Arc::clone(&self.permits.user_changes).try_acquire_owned();
                 if permit.is_ok() && change.0.encoded_len() <= USER_CHANGE_BYTES_MAX {
                     let change = services.user_changes.request(change.0);
-                    services.runtime.spawn(reply.send_when(async {
-                        let _permit = permit;
-                        change.await
-                    }));
+                    // Goes on if its client leaves. Calls that are cancelled in quick succession would end the session of the node.
+                    services.runtime.spawn(async move {
+                        let answer = change.await;
+                        drop(permit);
+                        reply.send(answer);
+                    });
                 }
             }
             Notice::Load(load) => {
@@ -367,8 +377,13 @@ impl Inbox {
         for shard in layout.all_shards() {
             let cluster = Arc::clone(layout);
             if replica == Some(shard.stream) {
-                let removal_ticks = None;
-                known.replicas.insert(shard.stream, Granted { cluster, removal_ticks });
+                let granted = Granted {
+                    cluster,
+                    removal_ticks: None,
+                    reported_bytes: 0,
+                };
+                let before = known.replicas.insert(shard.stream, granted);
+                known.reported_bytes -= before.map_or(0, |before| before.reported_bytes);
             } else if let Some(granted) = known.replicas.get_mut(&shard.stream) {
                 granted.cluster = cluster;
             }
@@ -388,7 +403,8 @@ impl Inbox {
     /// Takes back the rights of a replica that has ended, and its report.
     pub(super) fn revoke(&self, stream: StreamId) {
         let mut known = lock(&self.known);
-        known.replicas.remove(&stream);
+        let granted = known.replicas.remove(&stream);
+        known.reported_bytes -= granted.map_or(0, |granted| granted.reported_bytes);
         known.stuck.remove(&stream);
         self.services.reports.replace(Vec::new(), vec![stream]);
         known.report_stuck(&self.services.reports);
@@ -431,7 +447,10 @@ impl Inbox {
         } else {
             known.stuck_ticks + 1
         };
-        for Granted { cluster, removal_ticks } in known.replicas.values_mut() {
+        for Granted {
+            cluster, removal_ticks, ..
+        } in known.replicas.values_mut()
+        {
             let Some(ticks) = removal_ticks else { continue };
             let freeing = FREEING_PER_GIB * u32::try_from(cluster.spec.memory_bytes >> 30).unwrap_or(u32::MAX);
             if interval * std::mem::replace(ticks, *ticks + 1) > (REMOVAL_TIMEOUT + freeing).min(self.process.end_after)
@@ -547,10 +566,14 @@ impl Known {
         (self.replicas.get(&stream)).is_some_and(|granted| granted.cluster.sleeps_after(stream).is_some())
     }
 
-    /// Returns a report if it is about a replica of the process, and makes sure that it names nothing else.
-    fn checked(&self, report: ReplicaReport) -> Option<ReplicaReport> {
-        let cluster = &self.replicas.get(&report.stream)?.cluster;
-        Some(report.confined_to(cluster))
+    /// Returns a report if it is about a replica of the process, and makes sure that it names nothing else. The control plane gives no
+    /// reported memory to others, so all reports together claim at most `bytes_max`, which the process can really hold.
+    fn checked(&mut self, mut report: ReplicaReport, bytes_max: u64) -> Option<ReplicaReport> {
+        let granted = self.replicas.get_mut(&report.stream)?;
+        let other_bytes = self.reported_bytes - granted.reported_bytes;
+        report.memory_bytes = report.memory_bytes.min(bytes_max.saturating_sub(other_bytes));
+        (granted.reported_bytes, self.reported_bytes) = (report.memory_bytes, other_bytes + report.memory_bytes);
+        Some(report.confined_to(&granted.cluster))
     }
 
     /// Counts a reader of a stream until the result is dropped. `None` if the stream has too many.

@@ -96,7 +96,7 @@ impl Inbox {
     }
 
     pub(super) fn bounds(&self) -> Option<Bounds> {
-        lock(&self.bounds).map(|(bounds, _)| bounds)
+        lock(&self.bounds).map(|(bounds, ..)| bounds)
     }
 
     /// Lets the bounds of the process follow its reservation. `held_bytes`: its memory, if that was just measured.
@@ -111,12 +111,14 @@ impl Inbox {
             threads_max: tenure_tenant::threads_max(self.process.settings.workers),
         };
         let (mut applied, now) = (lock(&self.bounds), Instant::now());
-        let next = applied.map_or((wanted, now), |before| {
-            towards(before, wanted, held_bytes.unwrap_or(u64::MAX), now)
+        let (next, at) = applied.map_or((wanted, now), |(before, at, _)| {
+            towards((before, at), wanted, held_bytes.unwrap_or(u64::MAX), now)
         });
+        // A reservation that has ended may be another tenant's, so it doesn't count when the kernel has to choose between them.
+        let given = Bounds { reserved_bytes, ..next };
         // The watch holds them also if the kernel doesn't.
-        if (applied.replace(next)).is_none_or(|(before, _)| before != next.0)
-            && let Err(error) = child.bound(next.0)
+        if (applied.replace((next, at, given))).is_none_or(|(.., before)| before != given)
+            && let Err(error) = child.bound(given)
         {
             warn!(tenant = self.tenant_name, %error, "could not set the limits of a tenant's process");
         }

@@ -79,10 +79,8 @@ impl Attack {
             world.threads(compiler()),
             Arc::clone(&process),
         ));
-        let options = DataNodeOptions {
-            lease: LEASE,
-            ..DataNodeOptions::new(NODE, 1)
-        };
+        let mut options = DataNodeOptions::new(NODE, 1);
+        (options.lease, options.memory.allowance_bytes) = (LEASE, 1 << 30);
         let log = FaultyLog::new(world.log.clone());
         let node = (world.launch(options, log.clone(), launcher, vec![red.clone(), blue.clone()])).await;
         let (notices, mut receiver) = tenure_channel::open(socket.await.unwrap(), Trust::Full);
@@ -244,6 +242,28 @@ async fn a_tenant_can_neither_read_nor_change_the_stream_of_a_neighbour() {
 }
 
 #[tokio::test]
+async fn a_change_of_users_keeps_its_permit_after_its_client_has_left() {
+    let (attack, silent) = (
+        Attack::begin().await,
+        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let control = tonic::transport::Endpoint::try_from(format!("http://{}", silent.local_addr().unwrap()));
+    (attack.node.tenants.services.user_changes).connect(Some(control.unwrap().connect_lazy()));
+    let change = |reply| {
+        let change = UserChange {
+            stream: attack.red.shards[0].stream.to_bits(),
+            ..UserChange::default()
+        };
+        Notice::ChangeUsers(Protobuf(change), reply)
+    };
+    for _ in 0..4 {
+        assert!(futures::poll!(pin!(attack.ask(change))).is_pending());
+        attack.ask(|reply| Notice::ReadModule(PluginId(0), reply)).await;
+    }
+    assert!(attack.ask(change).await.is_none());
+}
+
+#[tokio::test]
 async fn a_tenant_calls_the_log_only_in_its_own_name_and_that_of_its_node() {
     let attack = Attack::begin().await;
     let stream = attack.red.shards[0].stream;
@@ -279,6 +299,7 @@ async fn a_tenant_reports_and_is_billed_only_for_itself() {
     let (own, other) = (attack.red.shards[0].stream, attack.blue.shards[0].stream);
     let broken = |stream| ReplicaReport {
         standing: Standing::Broken,
+        memory_bytes: 1 << 60,
         trouble: Some(Refused::new(
             ClusterName::of(&attack.blue),
             Some(other),
@@ -307,6 +328,7 @@ async fn a_tenant_reports_and_is_billed_only_for_itself() {
     let [red, blue] = &attack.node.report()[..] else {
         panic!("each replica has a report");
     };
+    assert!(red.memory_bytes < 1 << 40);
     assert_eq!((blue.standing, &blue.trouble), (Standing::Primary, &None));
     let trouble = red.trouble.as_ref().unwrap();
     assert_eq!((&*trouble.cluster.name, trouble.stream), ("red", Some(own)));

@@ -255,8 +255,8 @@ async fn a_limit_rises_with_the_reservation_and_falls_only_when_the_memory_is_fr
     assert_eq!(apply(&node, clusters.to_vec()).await, []);
     red.until_judged().await;
     assert_eq!((red.limit_mib(), &*failures(&node)), (8292, ""));
-    // Otherwise it would be the first to go when the node lacks memory.
-    assert_eq!(red.bounds.lock().unwrap().unwrap().reserved_bytes, 4 << 30);
+    // Otherwise the kernel would rather end a neighbour that has got the rest.
+    assert_eq!(red.bounds.lock().unwrap().unwrap().reserved_bytes, 512 << 20);
     red.hold(512);
     until(async || red.limit_mib() == 1124).await;
     node.stop().await;
