@@ -1078,8 +1078,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "growth-within-quota",
         file: "controlplane/server/src/operations/update_cluster.rs",
-        text: "settings::check_limits(view, tenant, &after.spec, Some(&before.spec))?;",
-        without: "settings::check_limits(view, tenant, &after.spec, Some(&after.spec))?;",
+        text: "settings::check_limits(view, tenant, &wanted, Some(&counted))?;",
+        without: "settings::check_limits(view, tenant, &wanted, Some(&wanted))?;",
         target: "--package tenure-control-server --lib",
         test: "rest::tests::memory::clusters_that_grow_together_stay_within_the_quota",
     },
