@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use tenure_log_storage::{Usage, Wal};
-use tenure_types::{GroupId, TenantId};
+use tenure_types::{BootTime, GroupId, TenantId};
 
 use crate::quota::{self, Retained};
 
@@ -172,11 +172,12 @@ impl DiskBudget {
         ))
     }
 
-    /// Whether a tenant has written more beyond its quota than its credit can explain.
-    pub(crate) fn is_overdrawn(&self, tenant: TenantId) -> bool {
+    /// Whether a tenant has written more beyond its quota, or in vain, than its credit can explain.
+    pub(crate) fn is_overdrawn(&self, tenant: TenantId, now: BootTime) -> bool {
         let credit_bytes = self.cap_bytes / (2 * RESERVED_FRACTION);
         let overdraft_bytes = credit_bytes.max(LAST_RECORDS_BYTES.min(self.cap_bytes / 4));
         (self.retained).is_overdrawn(tenant, self.untrimmed_bytes_max(), overdraft_bytes)
+            || self.retained.is_wasteful(tenant, overdraft_bytes, now)
     }
 
     /// Whether the tenant will soon reach its quota, or little space is free for any tenant.

@@ -37,7 +37,7 @@ use self::ingress::call_stats::CallStats;
 use self::ingress::window::{RecentMinimum, Window};
 use self::ingress::{Arrived, Ingress, Submitted};
 use self::state::{Noted, SharedState};
-use self::tail::Reader;
+use self::tail::{OldReads, Reader};
 use crate::convert;
 use crate::metrics::MeasuredGroup;
 use crate::raft::group_snapshot::{GroupSnapshot, SnapshotFiles};
@@ -119,7 +119,7 @@ pub(crate) struct Group {
     unknown_streams: Arc<Semaphore>,
     /// Held while a trim is checked against the records. One at a time, because each check reads whole entries.
     trim_check: Arc<Mutex<()>>,
-    old_reads: Arc<Semaphore>,
+    old_reads: Arc<OldReads>,
     leader_changes: Arc<AtomicU64>,
     /// Time of the last message from the leader, if that is another node.
     leader_contact: LeaderContact,
@@ -171,7 +171,7 @@ impl Group {
             clock,
             unknown_streams: Arc::new(Semaphore::new(UNKNOWN_STREAMS_MAX)),
             trim_check: Arc::default(),
-            old_reads: Arc::new(Semaphore::new(OLD_READS_MAX)),
+            old_reads: Arc::new(OldReads::new(OLD_READS_MAX)),
             leader_changes,
             leader_contact: LeaderContact::default(),
             stopping: Arc::new(watch::Sender::new(false)),
@@ -296,7 +296,7 @@ impl Group {
         };
         let tenant = match sender.map(|sender| self.note(leadership, stream, sender)) {
             // No verdict, so an owner that has kept to its credit would lose nothing.
-            Some(Noted::Yes { tenant }) if self.snapshots.budget.is_overdrawn(tenant) => {
+            Some(Noted::Yes { tenant }) if self.snapshots.budget.is_overdrawn(tenant, self.now()) => {
                 return arrived.responder.unknown(Unknown::Busy);
             }
             Some(Noted::Yes { tenant }) => Some(tenant),

@@ -10,12 +10,14 @@
 //!
 //! A tenant at its quota gets no more credit, but may use the credit that its idle streams already hold. The free part
 //! is larger than that. Owners keep to their credit themselves, unless somebody has taken them over. So the appends of a
-//! tenant that is [far beyond](Retained::is_overdrawn) its quota are not taken.
+//! tenant that is [far beyond](Retained::is_overdrawn) its quota are not taken. Neither are those of a tenant that
+//! [wastes](Retained::is_wasteful) the journal with refused or repeated records, which count for no quota and need no credit.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use tenure_types::TenantId;
+use tenure_types::{BootTime, TenantId};
 
 /// Quota of a tenant, as a multiple of the free space. A smaller value would leave much of the log unused when one
 /// tenant needs most of it. With a larger value, the credit held by idle streams could fill the rest.
@@ -24,6 +26,9 @@ const QUOTA_FACTOR: u64 = 2;
 /// Reciprocal of the free fraction below which every tenant counts as short of space. Otherwise many idle tenants with
 /// few records each would leave almost nothing for an active one.
 const MIN_FREE_FRACTION: u64 = 8;
+
+/// Time after which a wasted byte is forgiven: 8 MB/s. Far less than a group snapshot copies, which must free the journal of them.
+const NANOS_PER_WASTED_BYTE: u64 = 125;
 
 /// Returns the quota of each tenant, where there is space for `total_bytes` and all tenants together retain
 /// `retained_bytes`.
@@ -72,6 +77,8 @@ struct Counts {
     tenants: BTreeMap<TenantId, u64>,
     /// Tenants that are at their quota, with what they retained when that was first seen.
     at_quota: BTreeMap<TenantId, u64>,
+    /// Tenants that have wasted bytes lately, with the time at which all of these are forgiven.
+    forgiven_at: BTreeMap<TenantId, BootTime>,
 }
 
 impl Retained {
@@ -89,6 +96,20 @@ impl Retained {
             .and_modify(|before| *before = reached.min(*before))
             .or_insert(reached);
         own_bytes - reached > overdraft_bytes
+    }
+
+    /// Counts bytes of a tenant that are in the journal, but in no stream.
+    pub(crate) fn note_waste(&self, tenant: TenantId, bytes: u64, now: BootTime) {
+        let mut counts = self.lock();
+        counts.forgiven_at.retain(|_, at| *at > now);
+        let at = counts.forgiven_at.entry(tenant).or_insert(now);
+        *at = at.saturating_add(time_to_forgive(bytes));
+    }
+
+    /// Whether a tenant has wasted more than `overdraft_bytes` that are not forgiven yet.
+    pub(crate) fn is_wasteful(&self, tenant: TenantId, overdraft_bytes: u64, now: BootTime) -> bool {
+        let latest = now.saturating_add(time_to_forgive(overdraft_bytes));
+        self.lock().forgiven_at.get(&tenant).is_some_and(|at| *at > latest)
     }
 
     /// Returns the bytes that all tenants retain together.
@@ -133,6 +154,10 @@ impl Counts {
             self.at_quota.remove(&tenant);
         }
     }
+}
+
+fn time_to_forgive(bytes: u64) -> Duration {
+    Duration::from_nanos(bytes.saturating_mul(NANOS_PER_WASTED_BYTE))
 }
 
 #[cfg(test)]

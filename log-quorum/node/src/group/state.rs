@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tenure_log::{CallError, Credit, Renewed, StreamStatus};
-use tenure_log_protocol::{Answer, Append, Call, Clearance, NotHeld, Renew, Sender, Stream, StreamTable};
+use tenure_log_protocol::{Answer, Append, Call, Clearance, NotHeld, Record, Renew, Sender, Stream, StreamTable};
 use tenure_types::{BootTime, LeaseLength, Lsn, StreamId, TenantId, WallTime};
 use tokio::sync::Notify;
 
@@ -247,7 +247,7 @@ impl GroupState {
 
     fn answer(&mut self, call: &Call, entry: u64, frame: u32, now: BootTime) -> Answer {
         match call {
-            Call::Append(append) => self.apply_append(append, entry, frame),
+            Call::Append(append) => self.apply_append(append, entry, frame, now),
             Call::Fence(fence) => {
                 let before = self.table.stream(fence.stream).map(Stream::epoch);
                 let outcome = self.table.fence(fence);
@@ -411,7 +411,7 @@ impl GroupState {
         });
     }
 
-    fn apply_append(&mut self, append: &Append, entry: u64, frame: u32) -> Answer {
+    fn apply_append(&mut self, append: &Append, entry: u64, frame: u32, now: BootTime) -> Answer {
         self.appends += 1;
         let before = self.table.stream(append.stream).and_then(Stream::tail);
         let outcome = self.table.append(append);
@@ -421,7 +421,22 @@ impl GroupState {
             self.index.add(append, before, entry, frame);
             self.wake(append.stream);
         }
+        // Not before this node has led: after a start it applies the entries of a long time at once.
+        if self.leading.is_some() {
+            self.note_waste(append, Lsn::count(after) - Lsn::count(before), now);
+        }
         Answer::Append(outcome)
+    }
+
+    /// Counts the records of an append that were refused or repeated: all but the last `added` ones.
+    fn note_waste(&self, append: &Append, added: u64, now: BootTime) {
+        let wasted = (append.records.iter().rev()).skip(usize::try_from(added).unwrap_or(usize::MAX));
+        let bytes = wasted.map(Record::charged_bytes).sum();
+        if bytes > 0
+            && let Some(tenant) = self.tenant_of(append.stream)
+        {
+            self.budget.retained.note_waste(tenant, bytes, now);
+        }
     }
 
     fn note_fence(&mut self, stream: StreamId, epoch_before: Option<tenure_types::Epoch>, now: BootTime) {
@@ -452,6 +467,57 @@ impl GroupState {
         changed.notify_waiters();
         if Arc::strong_count(changed) == 1 {
             self.changed.remove(&stream);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_log_protocol::{Chain, Create, Draft, EngineVersion, Fence};
+    use tenure_types::{Epoch, GroupId, Incarnation, NodeId, Owner};
+
+    use super::*;
+
+    #[test]
+    fn a_tenant_whose_appends_are_repeated_or_refused_is_overdrawn_for_a_while() {
+        let (stream, tenant) = (StreamId::new(GroupId::new(0), 1), TenantId::new(1));
+        let (lease, incarnation) = (LeaseLength::from_millis(1000).unwrap(), Incarnation::new(9).unwrap());
+        let (now, later) = (BootTime::from_nanos(0), BootTime::from_nanos(1_000_000_000));
+        let append = |epoch| {
+            let draft = Draft {
+                epoch: Epoch::new(epoch),
+                incarnation,
+                written_at: WallTime::from_unix_millis(1),
+                engine_version: EngineVersion::new(1),
+                payload: vec![0; 100_000].into(),
+            };
+            Call::Append(Append {
+                stream,
+                epoch: draft.epoch,
+                incarnation,
+                under_lease: true,
+                prev_lsn: None,
+                records: vec![draft.close(Lsn::FIRST, Chain::start_of(stream))],
+            })
+        };
+        for wasted in [append(1), append(2)] {
+            // The overdraft is 1 MiB.
+            let budget = Arc::new(DiskBudget {
+                cap_bytes: 4 << 20,
+                ..Arc::into_inner(DiskBudget::for_snapshots()).unwrap()
+            });
+            let mut state = GroupState::new(lease, 0, Arc::clone(&budget));
+            state.lead(LeaderId { term: 1, node_id: 1 }, now);
+            let fence = Fence::by_control_plane(stream, Epoch::NONE, Owner::new(NodeId::new(9), incarnation), lease);
+            for call in [Call::Create(Create::new(stream, tenant)), Call::Fence(fence), append(1)] {
+                state.apply(&call, 0, 0, now);
+            }
+            for _ in 0..11 {
+                assert!(!budget.is_overdrawn(tenant, now));
+                state.apply(&wasted, 0, 0, now);
+            }
+            assert!(budget.is_overdrawn(tenant, now));
+            assert!(!budget.is_overdrawn(tenant, later) && !budget.is_overdrawn(TenantId::new(2), now));
         }
     }
 }

@@ -1,20 +1,23 @@
 //! Reader of a stream's committed records. Works on any node, up to the last applied record.
 //! Returns every record once, in order and without gaps, and reads no further than requested. Trimmed records cause an
 //! error and are never skipped. A waiting reader costs one notification per change and does not slow down writers. Old
-//! records that are no longer in memory are read on other threads, for a few readers at a time and in the order of
-//! their requests, without holding a lock. A reader has at most one batch and one entry in memory. Its first batch is
+//! records that are no longer in memory are read on other threads, for a few readers at a time, without holding a
+//! lock. Tenants take turns at that, each for a limited number of bytes. A reader has at most one batch and one entry in memory. Its first batch is
 //! small, and each may be twice as large as the previous one, so a client that reconnects again and again without
 //! reading costs the committing thread almost nothing.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex as StdMutex, PoisonError, Weak};
 
 use bytes::Bytes;
+use openraft::EntryPayload;
+use prost::Message;
 use tenure_log::{TAIL_BATCH_PAYLOAD_BYTES_MAX, TAIL_BATCH_RECORDS_MAX, TailBatch, TailError, Unknown};
 use tenure_log_protocol::{Chain, Record};
 use tenure_log_storage::{BlockFileError, ReadError};
-use tenure_types::{Lsn, StreamId};
-use tokio::sync::Semaphore;
+use tenure_types::{Lsn, StreamId, TenantId};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
 use super::index::StoredRun;
 use super::records;
@@ -25,17 +28,28 @@ use crate::raft::log_store::LogStore;
 /// Maximum payload of a reader's first batch, which is built before it is known whether the client reads it.
 const FIRST_BATCH_PAYLOAD_BYTES: usize = TAIL_BATCH_PAYLOAD_BYTES_MAX / 16;
 
+/// Bytes of entries and blocks after which a reader of old records waits for another turn. A small record may be in a
+/// large entry, so the payload of a batch doesn't limit them.
+const TURN_BYTES: usize = 1 << 20;
+
 /// Reader of one stream.
 pub(crate) struct Reader {
     store: LogStore,
     state: SharedState,
     /// Permits to read old records, shared by all readers of the group.
-    old_reads: Arc<Semaphore>,
+    old_reads: Arc<OldReads>,
     stream: StreamId,
     next: Lsn,
     /// Maximum payload of the next batch. A single record may exceed it.
     payload_bytes_max: usize,
     counted: Arc<Readers>,
+}
+
+/// Permits to read old records. Only one reader of each tenant is in their queue, and its others wait behind that one.
+pub(crate) struct OldReads {
+    permits: Arc<Semaphore>,
+    /// Queues of the tenants that wait.
+    queues: StdMutex<BTreeMap<Option<TenantId>, Weak<Mutex<()>>>>,
 }
 
 /// Result of looking up a position.
@@ -49,6 +63,8 @@ enum Lookup {
 struct BatchSource {
     store: LogStore,
     stream: StreamId,
+    /// Tenant in whose turns old records are read. `None` for the node itself.
+    tenant: Option<TenantId>,
     next: Lsn,
     payload_bytes_max: usize,
     runs: Vec<StoredRun>,
@@ -62,7 +78,7 @@ impl Reader {
     pub(crate) fn new(
         store: LogStore,
         state: SharedState,
-        old_reads: Arc<Semaphore>,
+        old_reads: Arc<OldReads>,
         stream: StreamId,
         from: Lsn,
     ) -> Self {
@@ -98,7 +114,8 @@ impl Reader {
         let Ok(Lookup::Batch(source)) = self.find(1) else {
             return Ok(None);
         };
-        match self.read(source).await {
+        // Not behind the readers of the tenant, because the trims of all tenants wait for this.
+        match self.read(BatchSource { tenant: None, ..source }).await {
             Ok(batch) => Ok(batch.records.first().map(|record| record.chain)),
             Err(TailError::Interrupted(unknown)) => Err(unknown),
             Err(TailError::Trimmed { .. } | TailError::NoStream) => Ok(None),
@@ -116,6 +133,7 @@ impl Reader {
             Some(tail) => Ok(Lookup::Batch(BatchSource {
                 store: self.store.clone(),
                 stream: self.stream,
+                tenant: Some(stream.tenant()),
                 next: self.next,
                 payload_bytes_max: self.payload_bytes_max,
                 runs: state.runs_from(self.stream, self.next, runs_max),
@@ -145,24 +163,53 @@ impl Reader {
         })
     }
 
-    /// Reads old records from the disk, after waiting for a permit.
-    async fn read_old(&self, source: BatchSource) -> Result<Collected, TailError> {
-        let discarded = TailError::Interrupted(Unknown::Discarded);
-        let permit = Arc::clone(&self.old_reads).acquire_owned().await;
-        let reading = move || {
-            // Held until the read ends, even if the reader is dropped meanwhile.
-            let _permit = permit;
-            source.on_disk()
-        };
-        let read = self.store.cold_reads().run(reading).await;
-        read.flatten().map_err(|error| {
-            if is_damage(&error) {
-                self.counted.note_damage();
-            }
-            let error: &dyn std::error::Error = &error;
-            tracing::error!(stream = %self.stream, next = %self.next, error, "old records could not be read");
-            discarded
-        })
+    /// Reads old records from the disk, in as many turns as the batch takes. Ending the batch after one turn would cost
+    /// a quiet stream among busy ones a round trip for every few records.
+    async fn read_old(&self, mut source: BatchSource) -> Result<Collected, TailError> {
+        let mut collected = Collected::from(source.next, source.payload_bytes_max);
+        while !source.runs.is_empty() {
+            let permit = self.old_reads.acquire(source.tenant).await;
+            let reading = move || {
+                // Held until the read ends, even if the reader is dropped meanwhile.
+                let _permit = permit;
+                source.on_disk(&mut collected).map(|()| (source, collected))
+            };
+            let read = self.store.cold_reads().run(reading).await;
+            (source, collected) = read.flatten().map_err(|error| {
+                if is_damage(&error) {
+                    self.counted.note_damage();
+                }
+                let error: &dyn std::error::Error = &error;
+                tracing::error!(stream = %self.stream, next = %self.next, error, "old records could not be read");
+                TailError::Interrupted(Unknown::Discarded)
+            })?;
+        }
+        Ok(collected)
+    }
+}
+
+impl OldReads {
+    /// Creates this number of permits.
+    pub(crate) fn new(permits: usize) -> Self {
+        Self {
+            permits: Arc::new(Semaphore::new(permits)),
+            queues: StdMutex::default(),
+        }
+    }
+
+    /// Waits for a permit. There always is one, because the semaphore is never closed.
+    async fn acquire(&self, tenant: Option<TenantId>) -> Option<OwnedSemaphorePermit> {
+        let queue = self.queue_of(tenant);
+        let _first = queue.lock().await;
+        Arc::clone(&self.permits).acquire_owned().await.ok()
+    }
+
+    fn queue_of(&self, tenant: Option<TenantId>) -> Arc<Mutex<()>> {
+        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        queues.retain(|_, queue| queue.strong_count() > 0);
+        let queue = queues.get(&tenant).and_then(Weak::upgrade).unwrap_or_default();
+        queues.insert(tenant, Arc::downgrade(&queue));
+        queue
     }
 }
 
@@ -185,21 +232,26 @@ impl BatchSource {
         collected
     }
 
-    /// Returns the records from memory or disk. May block. Copies the payloads, so that a small record does not keep
-    /// its whole entry in memory.
-    fn on_disk(&self) -> io::Result<Collected> {
-        let mut collected = Collected::from(self.next, self.payload_bytes_max);
-        let mut entry = None;
-        for stored in &self.runs {
+    /// Adds records from memory or disk for one turn, and keeps only the runs that are left for the next. May block.
+    /// Copies the payloads, so that a small record does not keep its whole entry in memory.
+    fn on_disk(&mut self, collected: &mut Collected) -> io::Result<()> {
+        let (mut entry, mut read_bytes) = (None, 0);
+        let mut runs = std::mem::take(&mut self.runs).into_iter();
+        while let Some(stored) = &runs.next() {
             let mut records = match stored {
                 StoredRun::Block(run) => {
                     let Some(snapshot) = &self.snapshot else { break };
-                    records::in_block(&snapshot.records(run.block)?, self.stream, run)
+                    let block = snapshot.records(run.block)?;
+                    read_bytes += block.encoded_len();
+                    records::in_block(&block, self.stream, run)
                 }
                 StoredRun::Entry(run) => {
                     let is_open = entry.as_ref().is_some_and(|(index, _)| *index == run.entry);
                     if !is_open {
                         let read = self.store.read_now(run.entry..run.entry + 1, 0)?.pop();
+                        if let Some(EntryPayload::Normal(batch)) = read.as_ref().map(|entry| &entry.payload) {
+                            read_bytes += batch.0.len();
+                        }
                         entry = read.map(|entry| (run.entry, entry));
                     }
                     let Some((_, entry)) = &entry else { break };
@@ -212,8 +264,12 @@ impl BatchSource {
             if !collected.add_run(stored, records) {
                 break;
             }
+            if read_bytes >= TURN_BYTES {
+                self.runs = runs.collect();
+                break;
+            }
         }
-        Ok(collected)
+        Ok(())
     }
 }
 

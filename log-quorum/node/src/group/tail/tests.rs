@@ -1,9 +1,9 @@
 //! Tests of readers with a journal that caches only a few records.
 
+use std::pin::pin;
 use std::sync::Mutex;
 
 use futures::FutureExt;
-use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use tenure_log_protocol::{Append, Call, Create, Draft, EngineVersion, Fence};
@@ -33,7 +33,9 @@ struct Node {
     journal: LogStore,
     writer: WalWriter,
     state: SharedState,
-    old_reads: Arc<Semaphore>,
+    old_reads: Arc<OldReads>,
+    /// Further call in each entry, which is not applied.
+    padding: Option<Call>,
     entries: u64,
     chain: Chain,
 }
@@ -61,7 +63,8 @@ impl Node {
             journal: LogStore::new(wal, Flushed::default(), GroupId::new(0), ColdReads::Inline),
             writer,
             state: SharedState::new(GroupState::new(lease_max, 0, DiskBudget::for_snapshots())),
-            old_reads: Arc::new(Semaphore::new(1)),
+            old_reads: Arc::new(OldReads::new(1)),
+            padding: None,
             entries: 0,
             chain: Chain::start_of(STREAM),
         };
@@ -77,6 +80,12 @@ impl Node {
     }
 
     fn append(&mut self, lsn: u64) {
+        let append = self.appending(lsn);
+        self.chain = append.records[0].chain;
+        self.commit(&Call::Append(append));
+    }
+
+    fn appending(&self, lsn: u64) -> Append {
         let draft = Draft {
             epoch: Epoch::new(1),
             incarnation: Incarnation::new(9).unwrap(),
@@ -85,20 +94,21 @@ impl Node {
             payload: Bytes::from(format!("{lsn:.>RECORD_BYTES$}")),
         };
         let record = draft.close(Lsn::new(lsn).unwrap(), self.chain);
-        self.chain = record.chain;
-        self.commit(&Call::Append(Append {
+        Append {
             stream: STREAM,
             epoch: Epoch::new(1),
             incarnation: Incarnation::new(9).unwrap(),
             under_lease: true,
             prev_lsn: Lsn::new(lsn - 1),
             records: vec![record],
-        }));
+        }
     }
 
     fn commit(&mut self, call: &Call) {
         let mut batch = BatchWriter::new();
-        batch.push(&convert::call_to_wire(call));
+        for call in [call].into_iter().chain(&self.padding) {
+            batch.push(&convert::call_to_wire(call));
+        }
         let batch = batch.finish();
         let frame = stored::frames(&batch, &Formats::default()).unwrap()[0].offset;
         let log_id = LogId::new(LeaderId { term: 1, node_id: 1 }, self.entries);
@@ -147,7 +157,7 @@ fn reading_old_records_does_not_hold_the_lock_of_the_state() {
 fn reading_from_memory_does_not_wait_for_readers_of_old_records() {
     let node = Node::with_records(50);
     let (mut behind, mut next, mut there) = (node.reader(1), node.reader(1), node.reader(50));
-    let permit = node.old_reads.try_acquire().unwrap();
+    let permit = node.old_reads.permits.try_acquire().unwrap();
     assert_eq!(given(&mut behind), None);
     assert_eq!(given(&mut there), Some((50, 1)));
     drop(permit);
@@ -183,4 +193,38 @@ fn a_readers_first_batch_is_small_and_each_may_be_twice_the_previous_one() {
         "limited by the number of records"
     );
     assert_eq!(given(&mut node.reader(1)).unwrap().1 * RECORD_BYTES, payload_bytes[0]);
+}
+
+#[test]
+fn a_neighbour_waits_for_only_one_reader_of_old_records_of_a_tenant() {
+    let node = Node::with_records(50);
+    let permit = node.old_reads.permits.try_acquire().unwrap();
+    let (mut first, mut second) = (node.reader(1), node.reader(1));
+    let (mut first, mut second) = (pin!(first.next_batch()), pin!(second.next_batch()));
+    let mut neighbour = pin!(node.old_reads.acquire(Some(TenantId::new(2))));
+    assert!(first.as_mut().now_or_never().is_none() && second.as_mut().now_or_never().is_none());
+    assert!(neighbour.as_mut().now_or_never().is_none());
+    drop(permit);
+    assert!(first.now_or_never().is_some());
+    assert!(second.as_mut().now_or_never().is_none());
+    assert!(neighbour.now_or_never().is_some());
+    assert!(second.now_or_never().is_some());
+}
+
+#[test]
+fn a_batch_of_small_records_in_large_entries_is_read_in_several_turns() {
+    let mut node = Node::with_records(0);
+    let mut padding = node.appending(1);
+    padding.records[0].payload = vec![0; TURN_BYTES / 40].into();
+    node.padding = Some(Call::Append(padding));
+    (1..=50).for_each(|lsn| node.append(lsn));
+    let permit = node.old_reads.permits.try_acquire().unwrap();
+    let mut reader = node.reader(1);
+    let mut batch = pin!(reader.next_batch());
+    let mut neighbour = pin!(node.old_reads.acquire(Some(TenantId::new(2))));
+    assert!(batch.as_mut().now_or_never().is_none() && neighbour.as_mut().now_or_never().is_none());
+    drop(permit);
+    assert!(batch.as_mut().now_or_never().is_none());
+    assert!(neighbour.now_or_never().is_some());
+    assert_eq!(batch.now_or_never().unwrap().unwrap().records.len(), 50);
 }

@@ -13,12 +13,11 @@ use tenure_log_protocol::{Append, Call, Chain, Create, Draft, EngineVersion, Fen
 use tenure_log_storage::fault::SimDisk;
 use tenure_log_storage::{QuorumId, Wal, WalOptions, WalWriter};
 use tenure_types::{BootTime, Clock, Epoch, Incarnation, LeaseLength, NodeId, Owner, TenantId};
-use tokio::sync::Semaphore;
 
 use super::*;
 use crate::convert;
 use crate::group::state::{GroupState, SharedState};
-use crate::group::tail::Reader;
+use crate::group::tail::{OldReads, Reader};
 use crate::raft::applier::Applier;
 use crate::raft::format::Format;
 use crate::raft::log_store::{ColdReads, Flushed};
@@ -126,7 +125,7 @@ impl Node {
         };
         let mut records = Vec::new();
         let from = Lsn::after(trim).unwrap();
-        let old_reads = Arc::new(Semaphore::new(1));
+        let old_reads = Arc::new(OldReads::new(1));
         let mut reader = Reader::new(self.journal.clone(), self.state.clone(), old_reads, id, from);
         while Lsn::count(trim) + (records.len() as u64) < Lsn::count(tail) {
             records.extend(reader.next_batch().await.unwrap().records);
@@ -312,7 +311,7 @@ async fn a_damaged_record_is_never_served_and_each_read_of_it_is_counted() {
     let damaged_reads = || node.state.lock().measure(WallTime::from_unix_millis(0)).damaged_reads;
     assert_eq!(damaged_reads(), 0);
     for (asked, lsn) in [(1, in_snapshot), (2, in_journal)] {
-        let old_reads = Arc::new(Semaphore::new(1));
+        let old_reads = Arc::new(OldReads::new(1));
         let mut reader = Reader::new(node.journal.clone(), node.state.clone(), old_reads, stream(1), lsn);
         assert!(matches!(reader.next_batch().await, Err(TailError::Interrupted(_))));
         assert_eq!(damaged_reads(), asked);
