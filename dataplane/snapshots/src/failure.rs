@@ -82,6 +82,7 @@ fn retry(error: &RoundError) -> Retry {
         | RoundError::Put(_)
         | RoundError::Store(_)
         | RoundError::OtherStore
+        | RoundError::PilingUp { .. }
         | RoundError::ReadBackDiffers { .. }
         | RoundError::Trim(_)
         | RoundError::Parser(_)

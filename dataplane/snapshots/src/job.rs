@@ -1,7 +1,8 @@
 //! Job: one task on one stream, with the memory that is reserved for it.
 //! Guarantees that a job ends: at its deadline, when its order is withdrawn, or when it is an import and the writes of another tenant
 //! wait for its memory. It reserves more than half of the memory only for data that it is known to have, so no limit that a tenant chooses
-//! makes another wait. Leaves to the `scheduler` when it begins.
+//! makes another wait. Only parsers know the size of data, and they may lie. So a job that holds more than the limits in the orders vouch for
+//! gives way to any waiting tenant, after the time that so much data would take. Leaves to the `scheduler` when it begins.
 
 use std::future::pending;
 use std::pin::pin;
@@ -30,12 +31,27 @@ const UNKNOWN_BYTES: u64 = 32 << 20;
 /// Time that a snapshot of small keys takes for each MiB of their memory.
 const SNAPSHOT_TIME_PER_MIB: Duration = Duration::from_millis(10);
 
+/// Time of a job whose replay is cut, as a multiple of the time for its snapshot.
+const SNAPSHOT_TIMES_PER_JOB: u32 = 3;
+
+/// Minimum time for which a job keeps memory that nothing vouches for.
+const UNVOUCHED_TURN_MIN: Duration = Duration::from_secs(60);
+
+/// Number of such turns that a job gets after a failure. With a slow store, an honest one would otherwise never end.
+const RETRY_TURNS: u32 = 3;
+
 /// Running job. Its memory is free when it is dropped, also if its work was abandoned.
 pub(crate) struct Job<'a> {
     pub(crate) order: &'a Order,
     pub(crate) task: Task,
     pub(crate) began: BootTime,
     pub(crate) reserved_bytes: u64,
+    /// See [`vouched_bytes`].
+    pub(crate) vouched_bytes: u64,
+    /// Whether the last job of the stream has failed.
+    pub(crate) is_retry: bool,
+    /// Notified while any tenant waits for memory.
+    pub(crate) waiting: &'a Notify,
     pub(crate) scheduler: &'a Mutex<Scheduler>,
     pub(crate) clock: &'a dyn Clock,
 }
@@ -67,13 +83,11 @@ impl Job<'_> {
                 "the job was stopped after {time:?}: is the object store slow, or the file too large for the shard?"
             )
         };
-        let turn = self.turn();
         let displaced = async {
-            let Some(turn) = turn else { return pending().await };
-            if !turn.is_zero() {
-                sleep(turn).await;
+            tokio::select! {
+                () = notified_after(self.turn(), starving) => {}
+                () = notified_after(self.unvouched_turn(), self.waiting) => {}
             }
-            starving.notified().await;
         };
         let failed = |reason| {
             let retry = Retry::Later;
@@ -106,11 +120,23 @@ impl Job<'_> {
         }
         match self.task {
             Task::Begin => Some(Duration::ZERO),
-            Task::RetryBegin => {
-                Some(SNAPSHOT_TIME_PER_MIB * u32::try_from(self.reserved_bytes >> 20).unwrap_or(u32::MAX))
-            }
-            Task::CleanUp | Task::Snapshot(_) | Task::SetLostAside | Task::Remove => None,
+            Task::RetryBegin => Some(self.snapshot_time()),
+            Task::CleanUp | Task::Snapshot(_) | Task::SetLostAside | Task::Remove | Task::List => None,
         }
+    }
+
+    /// Returns the time after which the job gives way to any tenant that waits for memory. `None`: never. To refuse the memory would be
+    /// wrong: a shard whose limit was lowered has to replay the records from before, and a deleted source has no order.
+    fn unvouched_turn(&self) -> Option<Duration> {
+        let scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
+        let turn = UNVOUCHED_TURN_MIN.max(self.snapshot_time() * SNAPSHOT_TIMES_PER_JOB);
+        let turn = if self.is_retry { turn * RETRY_TURNS } else { turn };
+        (self.reserved_bytes > self.vouched_bytes && !scheduler.uses_spare(self.order.tenant)).then_some(turn)
+    }
+
+    /// Returns the time for a snapshot of data that fills the reservation.
+    fn snapshot_time(&self) -> Duration {
+        SNAPSHOT_TIME_PER_MIB * u32::try_from(self.reserved_bytes >> 20).unwrap_or(u32::MAX)
     }
 }
 
@@ -119,6 +145,23 @@ impl Drop for Job<'_> {
         let took = self.clock.boot().elapsed_since(self.began);
         (self.scheduler.lock().unwrap_or_else(PoisonError::into_inner)).end(self.order.tenant, took);
     }
+}
+
+/// Waits for the first notification after this time. `None`: forever.
+async fn notified_after(time: Option<Duration>, notify: &Notify) {
+    let Some(time) = time else { return pending().await };
+    if !time.is_zero() {
+        sleep(time).await;
+    }
+    notify.notified().await;
+}
+
+/// Returns the memory that the limits of a shard and of its largest source account for. No parser has a say in it.
+pub(crate) fn vouched_bytes(order: &Order, orders: &Orders) -> u64 {
+    let sources = order.sources().filter_map(|source| orders.streams.get(&source));
+    let sources = sources.filter(|source| !source.remove);
+    let source_bytes = sources.map(|source| source.data_bytes_max()).max();
+    order.data_bytes_max().saturating_add(source_bytes.unwrap_or(0))
 }
 
 /// Returns the memory that a task is expected to need. `appended_bytes` is the size of all records of its stream so far, and
@@ -139,7 +182,7 @@ pub(crate) fn expected_bytes<'c>(
     let loaded = order.sources().chain([order.stream]).flat_map(manifests);
     let loaded_bytes = loaded.map(|manifest| manifest.memory_bytes).max().unwrap_or(0);
     let (known_bytes, expected_bytes) = match task {
-        Task::Remove | Task::SetLostAside => (0, 0),
+        Task::Remove | Task::SetLostAside | Task::List => (0, 0),
         Task::Begin | Task::RetryBegin => {
             // Keys of earlier sources are in memory while the next one is loaded.
             let joined_bytes = order.sources().nth(1).and(order.memory_bytes_max).unwrap_or(0);
@@ -164,9 +207,12 @@ pub(crate) fn expected_bytes<'c>(
     granted_bytes(known_bytes, expected_bytes, all_bytes)
 }
 
-/// Returns the memory for the next attempt of a job that has outgrown its reservation.
-pub(crate) fn grown_bytes(reserved_bytes: u64, all_bytes: u64) -> u64 {
-    let expected_bytes = reserved_bytes.max(UNKNOWN_BYTES).saturating_mul(4);
+/// Returns the memory for the next attempt of a job that has outgrown its reservation. It passes `vouched_bytes` only from there.
+pub(crate) fn grown_bytes(reserved_bytes: u64, vouched_bytes: u64, all_bytes: u64) -> u64 {
+    let mut expected_bytes = reserved_bytes.max(UNKNOWN_BYTES).saturating_mul(4);
+    if reserved_bytes < vouched_bytes {
+        expected_bytes = expected_bytes.min(vouched_bytes);
+    }
     granted_bytes(reserved_bytes, expected_bytes, all_bytes)
 }
 

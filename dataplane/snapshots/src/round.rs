@@ -3,6 +3,7 @@
 //! - The log drops only records that two snapshots cover, both of which were loaded in this round. If there is a restore window, the
 //!   records must also be archived.
 //! - Nothing is removed from the store before that.
+//! - A parser that keeps rounds from getting there can't fill the store: they are refused then. Nothing is removed on its word alone.
 //! - A slow replay is cut, and ends with a snapshot of what it has reached. The next round continues there.
 //! - A round that ends at any point leaves all existing data intact, and the next round starts again.
 //!
@@ -52,6 +53,10 @@ const ORPHAN_AGE_MIN: Duration = Duration::from_secs(3600);
 /// loading it, so a round that is cut has spent more than half of its time on the replay.
 const REPLAY_PER_LOAD: u32 = 4;
 
+/// Number of snapshots that may lie beyond the limits of a stream before rounds that remove nothing are refused: the two newest, and one
+/// in place of a damaged one.
+const SNAPSHOTS_BEYOND_LIMIT_MAX: usize = 3;
+
 /// Reason why a snapshot cannot be created, or why old ones cannot be removed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RoundError {
@@ -90,6 +95,16 @@ pub(crate) enum RoundError {
         stream: StreamId,
         /// Position of the snapshot.
         at: Option<Lsn>,
+    },
+    /// Several rounds in a row have added a snapshot and could not remove old ones, and the stream is beyond its limit.
+    #[error(
+        "the snapshots of {stream} exceed its {bytes_max} bytes, and new ones can't replace them: are they damaged?"
+    )]
+    PilingUp {
+        /// Stream of the snapshots.
+        stream: StreamId,
+        /// Limit of its files.
+        bytes_max: u64,
     },
     /// Records are missing or damaged.
     #[error(transparent)]
@@ -151,6 +166,23 @@ pub(crate) struct Progress {
     archived: Option<LogPosition>,
     /// Goal of a round that was cut, until a round reaches the tail of the log.
     pub(crate) goal: Option<Goal>,
+    /// Size of all snapshots before the latest series of rounds that did not apply the limits to all of them.
+    unpruned_from_bytes: Option<u64>,
+}
+
+impl Progress {
+    /// Fails if such a series has taken the snapshots beyond the limits. Those from before it are tolerated: a limit may have been lowered.
+    fn check_growth(&mut self, order: &Order, contents: &StreamContents) -> Result<(), RoundError> {
+        let mut sizes = Vec::from_iter(contents.snapshots.iter().map(|one| one.manifest.bytes));
+        sizes.sort_unstable();
+        let before_bytes = *self.unpruned_from_bytes.get_or_insert(sizes.iter().sum());
+        let bytes: u64 = sizes.iter().rev().skip(SNAPSHOTS_BEYOND_LIMIT_MAX).sum();
+        let (stream, limits) = (order.stream, [order.archive_bytes_max, order.stored_bytes_max]);
+        match limits.into_iter().flatten().min() {
+            Some(bytes_max) if bytes > bytes_max.max(before_bytes) => Err(RoundError::PilingUp { stream, bytes_max }),
+            Some(_) | None => Ok(()),
+        }
+    }
 }
 
 /// Tail of the log at the start of a round. A snapshot that reaches it has all records that were committed by then, even if it is cut.
@@ -254,6 +286,12 @@ impl Rounds {
             };
             return Ok(Outcome::PartialWrite { trimmed });
         }
+        // Only then does `retain` consider all snapshots. A parser can prevent it, for example by calling them unreadable.
+        let prunes = begun_with.as_ref().is_some_and(|base| base.manifest.lsn < end.tail)
+            && contents.snapshots.iter().all(|one| one.manifest.lsn <= end.tail);
+        if !prunes {
+            progress.check_growth(order, &contents)?;
+        }
         let mut draft = replayed.draft(order, begun_with.as_ref(), &contents, begun_at);
         if let Some(reached) = reached.filter(|_| replayed.is_cut) {
             draft.begun_at = draft.begun_at.max(reached.begun_at);
@@ -274,6 +312,7 @@ impl Rounds {
                 archived,
             )
             .await?;
+        progress.unpruned_from_bytes.take_if(|_| prunes);
         Ok(Outcome::Made { trimmed })
     }
 

@@ -73,6 +73,8 @@ pub(crate) enum Task {
     Begin,
     /// Create the initial snapshot after a failed attempt. Less urgent, since the request may be impossible.
     RetryBegin,
+    /// Read the manifests of streams that are new to this process. Each may have thousands.
+    List,
 }
 
 impl Scheduler {
@@ -168,11 +170,12 @@ impl Task {
         match self {
             Self::RetryBegin => (0, None),
             Self::CleanUp => (1, None),
-            Self::Snapshot(urgency @ Urgency::Critical { .. }) => (5, Some(urgency)),
+            Self::Snapshot(urgency @ Urgency::Critical { .. }) => (6, Some(urgency)),
             Self::Snapshot(urgency) => (2, Some(urgency)),
             Self::Remove => (3, None),
             Self::Begin => (4, None),
-            Self::SetLostAside => (5, None),
+            Self::List => (5, None),
+            Self::SetLostAside => (6, None),
         }
     }
 }
@@ -213,6 +216,7 @@ mod tests {
             Task::Snapshot(Urgency::Requested),
             Task::Remove,
             Task::Begin,
+            Task::List,
             Task::SetLostAside,
             Task::Snapshot(Urgency::Critical { per_mille: 2000 }),
         ];

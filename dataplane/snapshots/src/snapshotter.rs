@@ -17,10 +17,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, future, stream};
+use futures::{FutureExt, StreamExt, future};
 use prometheus::Registry;
 use tenure_log::Log;
-use tenure_types::{BootTime, Clock, NodeId, StreamId, WallTime};
+use tenure_types::{BootTime, Clock, NodeId, StreamId, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
@@ -29,7 +29,7 @@ use tracing::{info, warn};
 
 use crate::due::{self, Facts, Urgency};
 use crate::failure::{Failure, Retry};
-use crate::job::{Ended, Job, expected_bytes, grown_bytes};
+use crate::job::{Ended, Job, expected_bytes, grown_bytes, vouched_bytes};
 use crate::orders::{Order, Orders, Origin};
 use crate::outage::Outage;
 use crate::parser::{Parser, StartParser};
@@ -50,7 +50,7 @@ const NAME_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Interval between looks at the streams that are out of focus.
 const ALL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Maximum number of streams whose objects are listed concurrently.
+/// Maximum number of streams that one job lists, concurrently.
 const LISTINGS_IN_FLIGHT: usize = 8;
 
 /// Maximum number of jobs that run concurrently. Each keeps about one processor busy.
@@ -108,6 +108,8 @@ pub struct Snapshotter {
     scheduler: Mutex<Scheduler>,
     /// Notified while a tenant that is short of space in the log waits for memory.
     starving: Notify,
+    /// Notified while any tenant waits for memory.
+    waiting: Notify,
     /// Time of the last request for the state of all streams in the log. Locked while the state of the streams is updated.
     asked_at: tokio::sync::Mutex<BootTime>,
 }
@@ -147,6 +149,7 @@ impl Snapshotter {
             outage: Outage::new(rounds.clock.boot()),
             scheduler: Mutex::new(Scheduler::new(options.memory_bytes_max)),
             starving: Notify::new(),
+            waiting: Notify::new(),
             options,
             rounds,
             start_parser,
@@ -266,8 +269,7 @@ impl Snapshotter {
             let has_worked = if self.rounds.accepted.accepted().is_some() {
                 self.pass().await
             } else {
-                self.refresh(&self.take_orders()).await;
-                false
+                self.pass_over(|task| task == Task::List).await
             };
             if !has_worked {
                 sleep(IDLE_INTERVAL).await;
@@ -277,11 +279,26 @@ impl Snapshotter {
 
     /// Updates the state of all streams and does the next job. Returns false if none could begin.
     pub(crate) async fn pass(&self) -> bool {
-        let orders = self.take_orders();
-        self.refresh(&orders).await;
-        let Some(job) = self.begin_job(&orders) else {
-            return false;
-        };
+        self.pass_over(|_| true).await
+    }
+
+    /// The same, with only these tasks. Goes on after a listing, which only finds out what is due.
+    async fn pass_over(&self, is_allowed: fn(Task) -> bool) -> bool {
+        loop {
+            let orders = self.take_orders();
+            self.refresh(&orders).await;
+            let Some(job) = self.begin_job(&orders, is_allowed) else {
+                return false;
+            };
+            if job.task != Task::List {
+                self.run_job(job).await;
+                return true;
+            }
+            self.list_new(&orders, job.order.tenant).await;
+        }
+    }
+
+    async fn run_job(&self, job: Job<'_>) {
         let (order, task, began) = (job.order, job.task, job.began);
         let stream = order.stream;
         self.with(stream, |state| state.worked_at = Some(began));
@@ -297,7 +314,7 @@ impl Snapshotter {
             .await;
         // A parser that has ended may have reached the limit of its memory.
         let all_bytes = self.options.memory_bytes_max;
-        let grown_bytes = grown_bytes(job.reserved_bytes, all_bytes);
+        let grown_bytes = grown_bytes(job.reserved_bytes, job.vouched_bytes, all_bytes);
         self.with(stream, |state| match ended {
             _ if parser.has_ended() => state.needed_bytes = grown_bytes,
             Ended::Done | Ended::Withdrawn => state.needed_bytes = 0,
@@ -329,7 +346,6 @@ impl Snapshotter {
             }
         }
         self.focus().streams.insert(stream);
-        true
     }
 
     /// Returns the newest orders. Brings the streams whose orders have changed into focus, and forgets those without one.
@@ -379,7 +395,7 @@ impl Snapshotter {
                 begun?;
                 self.check_store().await
             }
-            (Task::Begin | Task::RetryBegin, None) => Ok(()),
+            (Task::Begin | Task::RetryBegin, None) | (Task::List, _) => Ok(()),
             (Task::Remove, _) => self.remove(order).await,
             (Task::SetLostAside, _) => self.set_lost_aside(order).await,
             (Task::Snapshot(_), _) => {
@@ -454,27 +470,16 @@ impl Snapshotter {
         Ok(())
     }
 
-    /// Updates the state of the streams in focus: lists the files of new ones, and asks the log about all of them.
-    /// Does nothing while an update is running.
+    /// Asks the log about the streams in focus. Does nothing while an update is running. All tenants wait for it, so it never uses the store.
     async fn refresh(&self, orders: &Orders) {
         let Ok(mut asked_before) = self.asked_at.try_lock() else {
             return;
         };
         let in_focus = self.in_focus(orders);
-        let new: Vec<&Order> = {
-            let mut streams = self.lock();
-            let now = self.rounds.clock.boot();
-            let is_new = |order: &&Order| {
-                let state = streams.entry(order.stream).or_default();
-                state.contents.is_none() && !state.is_paused(now)
-            };
-            in_focus.iter().copied().filter(is_new).collect()
-        };
-        let (now, has_new) = (self.rounds.clock.boot(), !new.is_empty());
-        stream::iter(new)
-            .for_each_concurrent(LISTINGS_IN_FLIGHT, |order| self.list(order))
-            .await;
-
+        let (now, mut has_new) = (self.rounds.clock.boot(), false);
+        for order in &in_focus {
+            has_new |= !self.with(order.stream, |state| std::mem::replace(&mut state.is_asked, true));
+        }
         // Limited in frequency, since there may be thousands of streams to work on at first.
         if !has_new && now.elapsed_since(*asked_before) < IDLE_INTERVAL {
             return;
@@ -504,6 +509,18 @@ impl Snapshotter {
         self.focus().all_at.take_if(|_| is_short);
     }
 
+    /// Lists some streams of a tenant for which that is due.
+    async fn list_new(&self, orders: &Orders, tenant: TenantId) {
+        let (boot, now) = (self.rounds.clock.boot(), self.rounds.clock.wall());
+        let is_new = |order: &&Order| {
+            let due = |state: &mut StreamState| self.due(order, state, boot, now).filter(|_| !state.is_paused(boot));
+            order.tenant == tenant && self.with(order.stream, due) == Some(Task::List)
+        };
+        let new = self.in_focus(orders).into_iter().filter(is_new);
+        let listings = Vec::from_iter(new.take(LISTINGS_IN_FLIGHT).map(|order| self.list(order)));
+        future::join_all(listings).await;
+    }
+
     async fn list(&self, order: &Order) {
         let began = self.rounds.clock.boot();
         let listed = self.rounds.store.contents(order.stream).await;
@@ -521,7 +538,7 @@ impl Snapshotter {
     }
 
     /// Begins the next job.
-    fn begin_job<'a>(&'a self, orders: &'a Orders) -> Option<Job<'a>> {
+    fn begin_job<'a>(&'a self, orders: &'a Orders, is_allowed: fn(Task) -> bool) -> Option<Job<'a>> {
         let in_focus = self.in_focus(orders);
         let (mut focus, mut streams) = (self.focus(), self.lock());
         let (boot, now) = (self.rounds.clock.boot(), self.rounds.clock.wall());
@@ -533,21 +550,28 @@ impl Snapshotter {
                 quiet.extend(is_current.then_some(order));
                 return None;
             };
+            if !is_allowed(task) {
+                return None;
+            }
             let appended_bytes = state.description.map_or(0, |known| known.appended_bytes);
             let contents = |stream| streams.get(&stream)?.contents.as_ref();
             let expected_bytes = expected_bytes(order, task, (appended_bytes, self.options.memory_bytes_max), contents);
+            let needed_bytes = if task == Task::List { 0 } else { state.needed_bytes };
             waiting.push((order.tenant, state.short_of_room));
             Some(Due {
                 tenant: order.tenant,
                 stream: order.stream,
                 task,
-                memory_bytes: expected_bytes.max(state.needed_bytes),
+                memory_bytes: expected_bytes.max(needed_bytes),
                 worked_at: state.worked_at,
             })
         });
         let next = self.scheduler().begin(due);
         waiting.retain(|(tenant, _)| !self.scheduler().is_running(*tenant));
         self.rounds.is_awaited.store(!waiting.is_empty(), Relaxed);
+        if next.is_none() && !waiting.is_empty() {
+            self.waiting.notify_waiters();
+        }
         if next.is_none() && waiting.iter().any(|(_, is_short)| *is_short) {
             self.starving.notify_waiters();
         }
@@ -566,11 +590,15 @@ impl Snapshotter {
         let stalest = states().filter_map(behind_since).min().unwrap_or(now);
         counts.stalest_at_seconds.set(stalest.as_unix_millis() as f64 / 1000.0);
         let next = next?;
+        let order = orders.streams.get(&next.stream)?;
         Some(Job {
-            order: orders.streams.get(&next.stream)?,
+            order,
             task: next.task,
             began: boot,
             reserved_bytes: next.memory_bytes.min(self.options.memory_bytes_max),
+            vouched_bytes: vouched_bytes(order, orders),
+            is_retry: streams.get(&next.stream).is_some_and(StreamState::is_failing),
+            waiting: &self.waiting,
             scheduler: &self.scheduler,
             clock: &*self.rounds.clock,
         })
@@ -580,7 +608,9 @@ impl Snapshotter {
         if order.remove {
             return (!state.removed).then_some(Task::Remove);
         }
-        let contents = state.contents.as_ref()?;
+        let Some(contents) = &state.contents else {
+            return Some(Task::List);
+        };
         let newest = contents.snapshots.last().map(|newest| &newest.manifest);
         if order.origin.is_some() && newest.is_none() {
             if matches!(order.origin, Some(Origin::Parents(_))) {

@@ -48,6 +48,8 @@ pub(crate) struct StreamState {
     pub(crate) description: Option<Description>,
     /// Whether the log is short of space for the stream's tenant.
     pub(crate) short_of_room: bool,
+    /// Whether a request for `description` was ever made, with or without an answer.
+    pub(crate) is_asked: bool,
     /// Time when the log was asked for `description`.
     described_at: Option<WallTime>,
     /// State that the previous round of this process left.

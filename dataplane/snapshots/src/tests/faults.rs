@@ -48,6 +48,8 @@ pub(super) struct Faulty {
     flips_writes: Arc<AtomicBool>,
     /// Delay for each object in a listing.
     listing_millis: Arc<AtomicU64>,
+    /// Folder to which that delay is limited.
+    slow: Arc<OnceLock<Path>>,
     /// Folder in which no write is answered.
     hanging: Arc<OnceLock<Path>>,
 }
@@ -61,6 +63,7 @@ impl Faulty {
             is_down: Arc::default(),
             flips_writes: Arc::default(),
             listing_millis: Arc::default(),
+            slow: Arc::default(),
             hanging: Arc::default(),
         }
     }
@@ -84,6 +87,10 @@ impl Faulty {
     pub(super) fn set_listing_pause(&self, of_each: Duration) {
         let millis = of_each.as_millis().try_into().unwrap();
         self.listing_millis.store(millis, SeqCst);
+    }
+
+    pub(super) fn pause_listings_only_of(&self, folder: Path) {
+        self.slow.set(folder).unwrap();
     }
 
     fn random(&self) -> u64 {
@@ -211,7 +218,7 @@ impl ObjectStore for Faulty {
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
         let (this, mut listed) = (self.clone(), self.inner.list(prefix));
         let pause = Duration::from_millis(self.listing_millis.load(SeqCst));
-        if !pause.is_zero() {
+        if !pause.is_zero() && self.slow.get().is_none_or(|folder| prefix == Some(folder)) {
             let slowly = listed.then(move |object| tokio::time::sleep(pause).map(|()| object));
             listed = slowly.boxed();
         }

@@ -7,8 +7,9 @@ use tenure_wire::control_v1 as wire;
 
 use super::STREAM;
 use super::origins::{beginning, moment, with_window};
-use super::world::{OPTIONS, World, Writer, order_of};
+use super::world::{OPTIONS, RETRY_POLICY, World, Writer, order_of};
 use crate::names::folder;
+use crate::stream_state::StreamState;
 
 /// Creates a world in which every replay is cut after its first turn.
 async fn with_slow_replays(order: wire::StreamOrder) -> (World, Writer) {
@@ -49,6 +50,32 @@ async fn a_tenant_gets_its_snapshot_while_that_of_another_one_takes_long() {
     world.snapshotter.run(Vec::new(), until_there).await;
     let slow = world.reported(STREAM);
     assert_eq!((slow.snapshots.len(), slow.failure), (0, None), "it has not ended");
+}
+
+#[tokio::test]
+async fn a_tenant_gets_its_snapshot_while_the_files_of_another_one_are_listed() {
+    for remove in [false, true] {
+        let (mut world, _) = World::ordering(order_of(STREAM)).await;
+        world.settle().await;
+        let other = StreamId::new(GroupId::new(0), 2);
+        Writer::of(&world, other, false).await.write_some(1).await;
+        let (slow, neighbour) = (order_of(STREAM), order_of(other));
+        world.restart(&[
+            wire::StreamOrder { remove, ..slow },
+            wire::StreamOrder { tenant: 2, ..neighbour },
+        ]);
+        world.accept_store().await;
+        world.faulty.pause_listings_only_of(folder(STREAM));
+        world.faulty.set_listing_pause(RETRY_POLICY.request / 2);
+        let until_there = async {
+            while world.clean.newest(other, OPTIONS).await.unwrap().is_none() {
+                tokio::task::yield_now().await;
+            }
+        };
+        world.snapshotter.run(Vec::new(), until_there).await;
+        let has_ended = |state: &mut StreamState| state.contents.is_some() || state.is_failing();
+        assert!(!world.snapshotter.with(STREAM, has_ended));
+    }
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,11 +12,11 @@ use tenure_types::{Clock, GroupId, StreamId};
 use tenure_wire::control_v1 as wire;
 
 use super::STREAM;
-use super::origins::beginning;
+use super::origins::{beginning, moment};
 use super::world::{OPTIONS, World, Writer, on_thread, order_of};
 use crate::StartParser;
 use crate::failure::{Failure, Retry};
-use crate::job::{Ended, Job, grown_bytes};
+use crate::job::{Ended, Job, grown_bytes, vouched_bytes};
 use crate::objects::PIECE_BYTES;
 use crate::parser::{Answer, Parser, ParserError};
 use crate::scheduler::{Scheduler, Task};
@@ -234,8 +235,114 @@ async fn a_job_without_much_data_leaves_half_of_the_memory_to_others_whatever_th
 
 #[test]
 fn a_job_gets_more_than_half_of_the_memory_only_after_it_has_outgrown_that() {
-    let grown = [1, 2, 5, 6].map(|gib| grown_bytes(gib << 30, 12 << 30) >> 30);
+    let grown = [1, 2, 5, 6].map(|gib| grown_bytes(gib << 30, u64::MAX, 12 << 30) >> 30);
     assert_eq!(grown, [4, 6, 6, 24]);
+}
+
+#[test]
+fn a_job_gets_more_than_its_limits_vouch_for_only_after_it_has_outgrown_that() {
+    let grown = [6, 8].map(|gib| grown_bytes(gib << 30, 8 << 30, 12 << 30) >> 30);
+    assert_eq!(grown, [8, 32]);
+}
+
+#[test]
+fn the_limit_of_a_source_vouches_for_the_memory_of_its_fork() {
+    let (stream, mut fork) = beginning(2, moment(tenure_types::WallTime::from_unix_millis(1)));
+    let mut source = order_of(STREAM);
+    (fork.memory_bytes, source.memory_bytes) = (1, 100);
+    let orders = crate::orders::Orders::from(wire::SnapshotterOrders {
+        streams: vec![source, fork],
+        ..wire::SnapshotterOrders::default()
+    });
+    assert_eq!(vouched_bytes(&orders.streams[&stream], &orders), 202);
+}
+
+#[tokio::test]
+async fn memory_that_only_parsers_have_claimed_is_given_up_for_a_waiting_tenant() {
+    for (memory_bytes, gives_way) in [(1 << 20, true), (3 << 30, false)] {
+        let (start, started) = parsers(saying(Vec::new()));
+        let world = World::new(1).with_parsers(start, Some(FOREVER));
+        let mut orders = [order_of(STREAM), order_of(OTHER)];
+        (orders[0].memory_bytes, orders[1].tenant) = (memory_bytes, 2);
+        for stream in [STREAM, OTHER] {
+            Writer::of(&world, stream, false).await.write_some(3).await;
+        }
+        world.order(&orders[..1]);
+        world.accept_store().await;
+        // As after a few parsers that have answered `TooLarge`.
+        world.snapshotter.with(STREAM, |state| state.needed_bytes = u64::MAX);
+        let meanwhile = async {
+            until_first_is_alive(&started, true).await;
+            world.snapshotter.with(OTHER, |state| state.needed_bytes = u64::MAX);
+            world.order(&orders);
+            tokio::time::pause();
+            for (minutes, has_ended) in [(2, false), (2, gives_way)] {
+                tokio::time::sleep(Duration::from_mins(minutes)).await;
+                assert!(!world.snapshotter.pass().await);
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                assert_eq!(world.snapshotter.with(STREAM, |state| state.is_failing()), has_ended);
+            }
+            tokio::time::resume();
+            world.order(&orders[1..]);
+        };
+        tokio::join!(world.snapshotter.pass(), meanwhile);
+        world.settle().await;
+        assert!(!world.reported(OTHER).snapshots.is_empty());
+    }
+}
+
+/// Serves a job like an honest parser, but calls the snapshots unreadable that it could begin with.
+fn denying_old_snapshots(mut socket: UnixStream) -> std::io::Result<u64> {
+    let (mut honest, theirs) = UnixStream::pair()?;
+    on_thread(theirs, 0)?;
+    loop {
+        let mut lengths = [[0; 4]; 2];
+        socket.read_exact(lengths.as_flattened_mut())?;
+        let [mut request, mut body] = lengths.map(|length| vec![0; u32::from_le_bytes(length) as usize]);
+        socket.read_exact(&mut request)?;
+        socket.read_exact(&mut body)?;
+        if request != b"\"Load\"" {
+            honest.write_all(&[lengths.as_flattened(), &request, &body].concat())?;
+            break;
+        }
+        socket.write_all(&frame(r#"{"Unreadable":"no"}"#, &[]))?;
+    }
+    let (mut from, mut to) = (honest.try_clone()?, socket.try_clone()?);
+    std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+    std::io::copy(&mut socket, &mut honest)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_parser_that_calls_old_snapshots_unreadable_cannot_fill_the_store() {
+    let is_honest = Arc::new(AtomicBool::new(false));
+    let asked = Arc::clone(&is_honest);
+    let start = move |socket, bytes| match asked.load(SeqCst) {
+        true => on_thread(socket, bytes),
+        false => Ok(Box::new(std::thread::spawn(|| denying_old_snapshots(socket))) as Box<dyn Send>),
+    };
+    let world = World::new(1).with_parsers(Arc::new(start), None);
+    let mut writer = Writer::of(&world, STREAM, false).await;
+    let mut request = async || {
+        writer.write_some(2).await;
+        world.clock.advance(Duration::from_secs(60));
+        let order = wire::StreamOrder {
+            begun_from_millis: world.clock.wall().as_unix_millis(),
+            stored_bytes_max: 1,
+            ..order_of(STREAM)
+        };
+        world.carry_out(&[order]).await;
+        let failure = world.snapshotter.report().streams.pop().and_then(|one| one.failure);
+        (world.clean.contents(STREAM).await.unwrap().snapshots.len(), failure)
+    };
+    let mut first_failure = None;
+    for _ in 0..6 {
+        let (snapshots, failure) = request().await;
+        assert!(snapshots <= 4);
+        first_failure = first_failure.or(failure);
+    }
+    assert!(first_failure.unwrap().contains("new ones can't replace them"));
+    is_honest.store(true, SeqCst);
+    assert_eq!(request().await, (2, None));
 }
 
 #[tokio::test]
@@ -278,6 +385,9 @@ async fn a_later_attempt_of_an_import_keeps_its_memory_from_a_full_log_only_for_
             task,
             began: world.clock.boot(),
             reserved_bytes: 1 << 30,
+            vouched_bytes: u64::MAX,
+            is_retry: false,
+            waiting: &starving,
             scheduler: &scheduler,
             clock: &*world.clock,
         };
@@ -371,6 +481,9 @@ async fn a_job_ends_at_its_deadline_also_while_it_waits_for_the_store() {
         task: Task::CleanUp,
         began: world.clock.boot(),
         reserved_bytes: 0,
+        vouched_bytes: 0,
+        is_retry: false,
+        waiting: &tokio::sync::Notify::new(),
         scheduler: &scheduler,
         clock: &*world.clock,
     };
