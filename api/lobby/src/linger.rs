@@ -4,10 +4,12 @@
 //! A closed socket answers further requests with a reset. That drops the replies which are still being sent, and a client whose next write
 //! fails never reads those that have arrived. It would not learn why it was refused, or would repeat commands that have run.
 
+use std::any::Any;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::{self, Ipv4Addr, Shutdown};
 use std::os::fd::AsFd;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -106,14 +108,19 @@ impl Closer {
     /// Returns a socket that is [closed](Closer::close) when it is dropped, whatever has ended its connection.
     pub fn guard(&self, socket: TcpStream) -> Lingering {
         let (socket, closer) = (Some(socket), self.clone());
-        Lingering { socket, closer }
+        Lingering {
+            socket,
+            closer,
+            held: Box::new(()),
+            is_abrupt: None,
+        }
     }
 
     /// Ends the output of a socket that the caller is about to drop. A task of the current runtime drops what the client still sends.
     pub fn close(&self, socket: &TcpStream) {
         // After an error the client is gone, or no file or runtime is left.
         if may_send(socket) {
-            let _ = (socket.as_fd().try_clone_to_owned()).and_then(|copy| self.linger(copy.into()));
+            let _ = (socket.as_fd().try_clone_to_owned()).and_then(|copy| self.linger(copy.into(), Box::new(())));
         }
     }
 
@@ -130,7 +137,7 @@ impl Closer {
         let _ = timeout(FINISH_TIMEOUT, self.lingering.closed()).await;
     }
 
-    fn linger(&self, socket: net::TcpStream) -> io::Result<()> {
+    fn linger(&self, socket: net::TcpStream, held: Held) -> io::Result<()> {
         let runtime = Handle::try_current().map_err(io::Error::other)?;
         socket.shutdown(Shutdown::Write)?;
         let seat = self.limits.seats.enter(socket.peer_addr()?.ip());
@@ -143,7 +150,7 @@ impl Closer {
                     let _ = socket.set_zero_linger();
                 }
             }
-            drop(counted);
+            drop((held, counted));
         });
         Ok(())
     }
@@ -190,9 +197,29 @@ pub struct Lingering {
     /// `None` only while it is dropped.
     socket: Option<TcpStream>,
     closer: Closer,
+    held: Held,
+    is_abrupt: Option<Arc<AtomicBool>>,
 }
 
+/// Value that is dropped when a socket is closed.
+type Held = Box<dyn Any + Send + Sync>;
+
 impl Lingering {
+    /// Keeps a value until the socket is closed, which is after it has lingered.
+    #[must_use]
+    pub fn holding(mut self, value: impl Any + Send + Sync) -> Self {
+        self.held = Box::new(value);
+        self
+    }
+
+    /// Puts off the end of the output until the socket is dropped. If the flag is set then, it neither ends nor lingers, so that whoever else
+    /// has the socket can reset it.
+    #[must_use]
+    pub fn abrupt_if(mut self, flag: Arc<AtomicBool>) -> Self {
+        self.is_abrupt = Some(flag);
+        self
+    }
+
     fn socket(&mut self) -> io::Result<Pin<&mut TcpStream>> {
         self.socket.as_mut().map(Pin::new).ok_or(ErrorKind::NotConnected.into())
     }
@@ -200,9 +227,11 @@ impl Lingering {
 
 impl Drop for Lingering {
     fn drop(&mut self) {
-        let lingers = |socket: &TcpStream| self.closer.unsent == Unsent::Seated || may_send(socket);
+        let is_abrupt = self.is_abrupt.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed));
+        let lingers = |socket: &TcpStream| !is_abrupt && (self.closer.unsent == Unsent::Seated || may_send(socket));
         if let Some(socket) = self.socket.take().filter(lingers) {
-            let _ = socket.into_std().and_then(|socket| self.closer.linger(socket));
+            let held = std::mem::replace(&mut self.held, Box::new(()));
+            let _ = socket.into_std().and_then(|socket| self.closer.linger(socket, held));
         }
     }
 }
@@ -235,7 +264,10 @@ impl AsyncWrite for Lingering {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.socket()?.poll_shutdown(cx)
+        match self.is_abrupt {
+            Some(_) => Poll::Ready(Ok(())),
+            None => self.socket()?.poll_shutdown(cx),
+        }
     }
 }
 

@@ -624,6 +624,18 @@ pub struct Desired {
     /// needs no lease on its users. Since 0.2.
     #[prost(bool, tag = "4")]
     pub is_fixed: bool,
+    /// Replicas that are placed on the node, but that it isn't told to host yet. A change has those that differ. Since 0.2.
+    #[prost(message, repeated, tag = "5")]
+    pub awaited: ::prost::alloc::vec::Vec<Awaited>,
+}
+/// Memory that a node keeps for a replica that comes later, as after a restore. No sleeping replica wakes into it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Awaited {
+    #[prost(fixed64, tag = "1")]
+    pub stream: u64,
+    /// 0 in a change: it is no longer awaited.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
 }
 /// Ports on which every data node accepts clients of any cluster. It forwards each connection, without decrypting it, to the primary of the
 /// cluster's first shard.

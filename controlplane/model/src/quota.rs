@@ -6,7 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_types::{ClusterSpec, Quota, QuotaUse, StreamId, TenantLoad, fair_share};
 
-use crate::{Cluster, FinalSnapshot, NodeReport, Stage, Tenant, World};
+use crate::{Cluster, ClusterState, FinalSnapshot, NodeReport, Replica, ReplicaState, Shard, Stage, Tenant, World};
+
+/// Silence after which the leaving replicas of a node no longer count for their tenants, in milliseconds.
+const SILENCE_MILLIS_MAX: u64 = 10_000;
 
 /// Quota that a new or larger cluster would exceed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -52,12 +55,34 @@ pub fn quota_use(world: &World, reports: &[&NodeReport], tenant: &Tenant, quota:
 /// Returns the settings with which a cluster counts. Replicas that it no longer asks for count until they are removed.
 pub fn counted_spec(world: &World, cluster: &Cluster) -> ClusterSpec {
     let (spec, shards) = (cluster.reserving_spec(), world.shards_of(cluster.id));
-    let members = shards.map(|shard| world.settled_members_of(shard.id).count()).max();
+    // A deleted cluster has only leaving replicas.
+    let requested = match cluster.state == ClusterState::Deleting {
+        true => 0,
+        false => usize::from(spec.replicas) + 1,
+    };
+    let counted = |shard: &Shard| {
+        let leaving = world
+            .replicas_of(shard.id)
+            .filter(|replica| is_being_removed(world, shard, replica));
+        world.settled_members_of(shard.id).count().max(requested) + leaving.count()
+    };
+    let members = shards.map(counted).max();
     let replicas = members.and_then(|members| members.checked_sub(1)?.try_into().ok());
     ClusterSpec {
         replicas: replicas.unwrap_or(0).max(spec.replicas),
         ..spec
     }
+}
+
+/// Whether a live node has yet to confirm that a leaving replica is removed. A world has no clock, so the node that was seen last tells the time.
+fn is_being_removed(world: &World, shard: &Shard, replica: &Replica) -> bool {
+    let is_gone = |report: &NodeReport| report.at > replica.since && report.replica(shard.stream).is_none();
+    if replica.state != ReplicaState::Leaving || world.last_report(replica.node).is_none_or(is_gone) {
+        return false;
+    }
+    let seen_millis = world.node(replica.node).map_or(0, |node| node.seen_at.as_unix_millis());
+    let mut all_millis = world.nodes.iter().map(|node| node.seen_at.as_unix_millis());
+    all_millis.all(|millis| millis.saturating_sub(seen_millis) <= SILENCE_MILLIS_MAX)
 }
 
 /// Checks that a tenant may have a cluster with the settings `new`: a further one, or in place of one with the settings `old`.

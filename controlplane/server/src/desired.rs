@@ -1,6 +1,7 @@
 //! Desired state of a data node, and the difference between two of them.
 //! The same database gives the same bytes. A cluster is included only once its certificate and all the data that it
-//! begins with are there, and no longer when it is being deleted. Every node learns the stable addresses of all these clusters.
+//! begins with are there, and no longer when it is being deleted. Until then its nodes learn only the memory that it will need.
+//! Every node learns the stable addresses of all these clusters.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 use tenure_control_model::{
     Attachment, Beginning, Certificate, Cluster, ClusterState, GatewayNode, NodePolicy, Phase, Replica, Resharding,
-    Shard, Tenant, World,
+    Shard, Stage, Tenant, World,
 };
 use tenure_types::NodeId;
 use tenure_wire::control_v1 as wire;
@@ -25,11 +26,15 @@ pub(crate) fn change(before: &World, after: &World, node: NodeId) -> Option<wire
         [before, after].map(|world| desired_of(world, node, changed.iter().filter_map(|id| world.cluster(*id))));
     let name = |cluster: &wire::Cluster| (cluster.tenant, cluster.name.clone());
     let removed_clusters = subtract(&mut new.clusters, std::mem::take(&mut old.clusters), name);
+    let ended = subtract(&mut new.awaited, std::mem::take(&mut old.awaited), |one| one.stream);
+    let ended = ended.into_iter().map(|stream| wire::Awaited { stream, bytes: 0 });
+    new.awaited.extend(ended);
     let (old_gateway, gateway) = old.gateway.as_mut().zip(new.gateway.as_mut())?;
     let removed_routes = subtract(&mut gateway.routes, std::mem::take(&mut old_gateway.routes), |route| {
         route.stream
     });
-    let is_same = old_gateway == gateway && new.clusters.len() + removed_clusters.len() + removed_routes.len() == 0;
+    let differences = new.clusters.len() + new.awaited.len() + removed_clusters.len() + removed_routes.len();
+    let is_same = old_gateway == gateway && differences == 0;
     let removed_clusters = removed_clusters
         .into_iter()
         .map(|(tenant, name)| wire::ClusterName { tenant, name });
@@ -39,6 +44,11 @@ pub(crate) fn change(before: &World, after: &World, node: NodeId) -> Option<wire
         removed_clusters: removed_clusters.collect(),
         removed_routes,
     })
+}
+
+/// Returns whether a cluster is in the desired state of `node`.
+pub(crate) fn has_cluster(world: &World, node: NodeId, cluster: &Cluster) -> bool {
+    Hosted::of(world, cluster).is_some_and(|hosted| hosted.is_on(node))
 }
 
 /// Returns the part of a cluster's desired state that says who can log in.
@@ -62,12 +72,22 @@ fn subtract<T: PartialEq, K: Ord>(new: &mut Vec<T>, old: Vec<T>, key_of: impl Fn
 
 /// Returns the desired state of `node` with only these clusters and their routes.
 fn desired_of<'a>(world: &'a World, node: NodeId, clusters: impl Iterator<Item = &'a Cluster>) -> wire::Desired {
-    let hosted: Vec<_> = clusters.filter_map(|row| Hosted::of(world, row)).collect();
+    let (mut hosted, mut awaited) = (Vec::new(), Vec::new());
+    for row in clusters.filter(|row| row.state != ClusterState::Deleting) {
+        let cluster = Hosted::of(world, row);
+        if cluster.is_none() {
+            awaited.extend(awaited_on(world, node, world.shards_of(row.id)));
+        } else if is_preparing(row) {
+            awaited.extend(awaited_on(world, node, world.shards_in(row.id, Stage::Next)));
+        }
+        hosted.extend(cluster);
+    }
     let here = hosted.iter().filter(|cluster| cluster.is_on(node));
     wire::Desired {
         generation: world.generation,
         clusters: here.map(Hosted::cluster).collect(),
         is_fixed: false,
+        awaited,
         gateway: Some(wire::Gateway {
             host: world.gateway.host.clone().unwrap_or_default(),
             shared_port: world.gateway.shared_port.map_or(0, u32::from),
@@ -76,6 +96,21 @@ fn desired_of<'a>(world: &'a World, node: NodeId, clusters: impl Iterator<Item =
             is_closed: world.node(node).is_some_and(|node| node.policy == NodePolicy::Drained),
         }),
     }
+}
+
+/// Returns the memory that `node` has to keep for these shards, which it doesn't know yet.
+fn awaited_on<'a>(world: &World, node: NodeId, shards: impl Iterator<Item = &'a Shard>) -> Vec<wire::Awaited> {
+    let here = shards.filter(|shard| world.members_of(shard.id).any(|replica| replica.node == node));
+    let awaited = here.map(|shard| wire::Awaited {
+        stream: shard.stream.to_bits(),
+        bytes: world.reserved_bytes(shard),
+    });
+    awaited.collect()
+}
+
+/// Whether a cluster has children that nodes don't know yet.
+fn is_preparing(cluster: &Cluster) -> bool {
+    (cluster.resharding).is_some_and(|resharding| matches!(resharding.phase, Phase::Preparing { .. }))
 }
 
 /// Returns the key that `node` shares with each data node. So a node that is removed knows no key that is still in use.
@@ -142,7 +177,7 @@ impl<'a> Hosted<'a> {
             }) => other,
             Some(_) | None => self.row.spec_of_nodes(),
         };
-        let known = (self.row.resharding).filter(|resharding| !matches!(resharding.phase, Phase::Preparing { .. }));
+        let known = self.row.resharding.filter(|_| !is_preparing(self.row));
         let retired = world.all_shards_of(id).filter(|shard| shard.is_retired());
         wire::Cluster {
             name: self.row.name.to_string(),
@@ -371,6 +406,20 @@ mod tests {
         assert!(sent(&world).is_empty());
         world.shards[1].beginning = Beginning::Restored;
         assert_eq!(begin(&world), [true, true]);
+    }
+
+    #[test]
+    fn its_nodes_keep_the_memory_of_a_cluster_until_it_is_restored() {
+        let (restored, mut restoring) = (world(), world());
+        restoring.shards[1].beginning = Beginning::Restoring(Origin::RdbFile("imports/a.rdb".to_owned()));
+        let mib = |desired: wire::Desired| Vec::from_iter(desired.awaited.iter().map(|one| one.bytes >> 20));
+        let node = NodeId::new(1);
+        assert_eq!(mib(desired(&restoring, node)), [4, 4]);
+        assert!(desired(&restoring, NodeId::new(3)).awaited.is_empty());
+        assert_eq!(
+            mib(change(&restoring, &restored, node).unwrap().desired.unwrap()),
+            [0, 0]
+        );
     }
 
     #[test]

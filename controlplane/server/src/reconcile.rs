@@ -105,6 +105,8 @@ struct Leading {
     driver: Driver,
     forget: forget::Forget,
     turns: Turns,
+    /// Whether requests have changed the generation that the last pass expected. They wait while the next one plans.
+    was_outrun: bool,
     /// Events that the database has not stored yet. The reconcilers that planned them do not plan them again.
     unwritten: Vec<Change>,
 }
@@ -248,6 +250,7 @@ impl Leading {
             failover: failover::Failover::default(),
             forget: forget::Forget::default(),
             turns: Turns::default(),
+            was_outrun: false,
             unwritten: Vec::new(),
         }
     }
@@ -260,6 +263,50 @@ impl Leading {
         planned: Vec<Change>,
         lease: &mut lease::Lease,
     ) -> Result<(), StoreError> {
+        let (turns, was_outrun) = (Arc::clone(&self.turns.last), std::mem::take(&mut self.was_outrun));
+        let mut changes = match was_outrun {
+            true => self.write_first(shared, view, planned).await?,
+            false => self.changes(shared, view, planned),
+        };
+        if self.generation.may_change(view) {
+            self.retired.act(shared, view).await;
+        }
+        changes.append(&mut self.unwritten);
+        let is_done = changes.is_empty() && !was_outrun;
+        self.write_all(shared, changes, lease).await?;
+        if self.was_outrun {
+            self.turns.last = turns;
+        }
+        if !is_done {
+            // The next steps depend on the state after these changes.
+            shared.wake.notify_one();
+        }
+        self.recovery.act(shared, view).await
+    }
+
+    /// Plans while other writers wait, and writes the first change if it expects the generation. Returns those that don't.
+    async fn write_first(
+        &mut self,
+        shared: &Shared,
+        view: &View,
+        planned: Vec<Change>,
+    ) -> Result<Vec<Change>, StoreError> {
+        let mut changes = planned;
+        let mut plan = |world| {
+            changes = self.changes(shared, &View { world, ..view.clone() }, std::mem::take(&mut changes));
+            let first = changes.first().filter(|first| expects_generation(first)).cloned();
+            first.unwrap_or_default().with(Write::ExpectLeader(shared.process))
+        };
+        let written = outcome(shared, shared.store.decide(&mut plan).await);
+        changes.retain(|change| !expects_generation(change));
+        if written.is_err() {
+            self.unwritten.extend(changes.drain(..).filter(is_only_events));
+        }
+        written.map(|_| changes)
+    }
+
+    /// Returns the changes of the reconcilers that only plan, together with `planned`, in the order in which they are written.
+    fn changes(&mut self, shared: &Shared, view: &View, planned: Vec<Change>) -> Vec<Change> {
         let plans: [fn(&View) -> Vec<Change>; 10] = [
             admission::plan,
             epochs::plan,
@@ -287,7 +334,6 @@ impl Leading {
             changes.splice(..0, self.memory.plan(view, &shared.history));
             changes.extend(self.driver.plan(view));
             changes.extend(self.spread.plan(view));
-            self.retired.act(shared, view).await;
             changes.extend(self.retired.plan(view));
         } else {
             // No operation runs: one in an older copy of the database might delete what is in use again.
@@ -295,15 +341,7 @@ impl Leading {
             self.focus = Focus::default();
             changes.retain(|change| !change.changes_what_nodes_host());
         }
-        let mut changes = self.turns.order(changes, view.boot);
-        changes.append(&mut self.unwritten);
-        let is_done = changes.is_empty();
-        self.write_all(shared, changes, lease).await?;
-        if !is_done {
-            // The next steps depend on the state after these changes.
-            shared.wake.notify_one();
-        }
-        self.recovery.act(shared, view).await
+        self.turns.order(changes, view.boot)
     }
 
     /// Writes changes in few transactions, because the next pass waits for all of them. A batch that has a conflict is halved.
@@ -333,7 +371,7 @@ impl Leading {
                     batches.push_front(second);
                     batches.push_front(first);
                 }
-                Ok(_) => {}
+                Ok(is_written) => self.was_outrun |= !is_written && batch.iter().any(expects_generation),
                 Err(error) => {
                     // The next pass plans the others again.
                     let rest = std::iter::once(batch).chain(batches).flatten();
@@ -353,7 +391,11 @@ async fn apply(shared: &Shared, change: Change) -> Result<bool, StoreError> {
 
 /// Applies a change. Returns `false` after a conflict with a concurrent change: the next pass plans again.
 async fn write(shared: &Shared, change: Change) -> Result<bool, StoreError> {
-    match shared.store.apply(change).await {
+    outcome(shared, shared.store.apply(change).await)
+}
+
+fn outcome(shared: &Shared, written: Result<u64, StoreError>) -> Result<bool, StoreError> {
+    match written {
         Ok(_) => Ok(true),
         Err(error @ (StoreError::Conflict { .. } | StoreError::InUse { .. })) => {
             debug!(%error, "a concurrent change was faster, planning again");

@@ -167,6 +167,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         world: world.clone(),
         engines,
         transfers: Transfers::default(),
+        log_budget: Arc::default(),
         ended: Arc::default(),
         service: Service::new(shared.clone()),
     };

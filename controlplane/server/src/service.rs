@@ -1,6 +1,6 @@
 //! Service: carries out the requests of operators and tenants, whatever protocol they arrived by.
 //! Guarantees that a handler sees only authorized requests, that a change is in the audit log before it begins, and that it is carried
-//! out once for its idempotency key. A change continues when its caller disconnects. Statuses are the numbers of HTTP, as in the audit
+//! out once for its idempotency key. All but long polls continue when their caller disconnects. Statuses are the numbers of HTTP, as in the audit
 //! log; nothing else here knows HTTP. `requests` and `operations` have the handlers, and `rest` translates.
 //!
 //! ```text
@@ -93,11 +93,11 @@ pub(crate) struct Service {
     pub(crate) running_callers: CallerPermits,
     pub(crate) thread_time: ThreadTime,
     /// Permits to look up a key. Anybody can ask for that, and the reconcilers need the other connections to the database.
-    authenticating: InTurns,
+    authenticating: InTurns<Option<Network>>,
     /// Permits for changes.
     pub(crate) changes: Semaphore,
     /// Permit to add up usage. That can take seconds, in which the reconcilers need the other connections to the database.
-    pub(crate) summing: Semaphore,
+    pub(crate) summing: InTurns<Caller>,
     /// Permits for plugin checks.
     pub(crate) checks: Semaphore,
     /// Permits to hold a plugin module in memory.
@@ -148,7 +148,7 @@ impl Service {
             checks: Semaphore::new(CHECKS_MAX),
             modules: Semaphore::new(MODULES_MAX),
             pushing_callers: CallerPermits::default(),
-            summing: Semaphore::new(1),
+            summing: InTurns::new(1),
             connecting_callers: CallerPermits::default(),
             connections: Semaphore::new(CONNECTIONS_MAX),
             started_at: shared.clock.boot(),
@@ -220,13 +220,16 @@ impl Admitted {
         if !self.request.is_change {
             let mut call = self.call(authorized?, input.await?, view);
             // Long polls have a limit of their own, and get no world: each could keep another old copy of it for a minute.
-            let _running = if call.get("wait").is_some() {
+            if call.get("wait").is_some() {
                 call.view.world = World::default();
-                None
-            } else {
-                self.running_permit().await?
-            };
-            return self.charged(async { (self.request.run)(&call).await }).await;
+                return self.charged(async { (self.request.run)(&call).await }).await;
+            }
+            // The database would go on with the statement of an abandoned read, so that keeps its permits.
+            return to_its_end(async move {
+                let _running = self.running_permit().await?;
+                self.charged(async { (self.request.run)(&call).await }).await
+            })
+            .await;
         }
         let of_operation = origin.operation.and_then(|id| view.operation(id)?.tenant);
         let audit = Audit::of(
@@ -237,12 +240,7 @@ impl Admitted {
         );
         // Not kept while the input arrives, which the caller can delay.
         drop(view);
-        tokio::spawn(self.change(authorized, audit, input))
-            .await
-            .unwrap_or_else(|error| {
-                error!(error = %error, "a change panicked");
-                Err(ApiError::internal())
-            })
+        to_its_end(self.change(authorized, audit, input)).await
     }
 
     async fn change(
@@ -322,4 +320,12 @@ impl Admitted {
             view,
         }
     }
+}
+
+/// Runs work that goes on when its caller disconnects.
+async fn to_its_end(work: impl Future<Output = Result<Answer, ApiError>> + Send + 'static) -> Result<Answer, ApiError> {
+    tokio::spawn(work).await.unwrap_or_else(|error| {
+        error!(error = %error, "a request panicked");
+        Err(ApiError::internal())
+    })
 }

@@ -34,6 +34,7 @@ use tracing::{debug, info, warn};
 use self::buffer::SessionEntry;
 pub(crate) use self::buffer::{ReportBuffer, store_reports};
 pub(crate) use self::module::Transfers;
+use self::plugin_logs::LogBudget;
 use crate::convert::{self, Registration};
 use crate::desired::{self, desired};
 use crate::generated::nodes_server::Nodes;
@@ -62,6 +63,7 @@ pub(crate) struct Sessions {
     /// Engines of all nodes, which each node is sent. `None` before the first pass of the reconcilers.
     pub(crate) engines: watch::Receiver<Option<wire::Engines>>,
     pub(crate) transfers: Transfers,
+    pub(crate) log_budget: Arc<LogBudget>,
     /// Process of each node whose session has ended, and the desired state that it was sent. Otherwise a control plane that is too slow to
     /// keep its sessions would have to send all states again and again.
     pub(crate) ended: Arc<Mutex<BTreeMap<NodeId, (u64, Sent)>>>,
@@ -156,6 +158,7 @@ impl Nodes for Sessions {
         check_caller(&request, request.get_ref().node)?;
         let world = self.world.borrow().clone();
         let world = world.ok_or_else(|| Status::unavailable("the control plane is starting"))?;
+        let _turn = self.log_budget.turn().await?;
         self.store(plugin_logs::change(&world, request.into_inner())).await?;
         Ok(Response::new(wire::PluginLogsStored {}))
     }
@@ -597,6 +600,7 @@ mod tests {
             world: watch::channel(None).1,
             engines: watch::channel(None).1,
             transfers: Transfers::default(),
+            log_budget: Arc::default(),
             service: Service::new(database.shared.clone()),
             ended: Arc::default(),
         }

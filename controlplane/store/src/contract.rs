@@ -63,6 +63,7 @@ macro_rules! store_contract {
             control_plane::a_timeline_begins_above_all_numbers_of_earlier_ones,
             forget::forget_deletes_a_limited_number_of_rows,
             forget::forget_deletes_only_old_and_finished_rows,
+            forget::a_tenant_keeps_a_bounded_history_and_no_key_pushes_out_the_audit_rows_of_another,
             identity::a_name_has_one_key_and_a_purpose_one_active_authority,
             identity::a_join_token_is_forgotten_after_its_end,
             list::a_list_of_one_tenant_has_no_rows_of_others,

@@ -16,6 +16,7 @@ mod counters;
 mod events;
 mod failovers;
 mod gateway;
+mod history;
 mod identities;
 mod nodes;
 mod object_store;

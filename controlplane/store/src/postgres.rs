@@ -41,7 +41,8 @@ const PARAMETERS: &str = "sslmode, sslrootcert, sslcert, sslkey, host, hostaddr,
 
 const BEGIN_READING: &str = "
 BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
-SET LOCAL idle_in_transaction_session_timeout = '30s'";
+SET LOCAL idle_in_transaction_session_timeout = '30s';
+SET LOCAL statement_timeout = '5s'";
 
 const BEGIN_WRITING: &str = "
 BEGIN ISOLATION LEVEL READ COMMITTED;

@@ -14,6 +14,7 @@ use tenure_types::{NodeId, WallTime};
 
 use crate::cache::{Cache, Updating};
 use crate::counters::Versions;
+use crate::history::Growth;
 use crate::sql::{Engine, Transaction};
 use crate::{
     Counter, Page, Store, StoreError, UsageQuery, api_keys, attachments, audit_log, clusters, control_planes, counters,
@@ -26,6 +27,7 @@ use crate::{
 pub struct SqlStore<E> {
     pub(crate) engine: E,
     cache: Cache,
+    growth: Growth,
     reloads: AtomicU64,
     changes_to_back_up: AtomicU64,
 }
@@ -35,6 +37,7 @@ impl<E> SqlStore<E> {
         Self {
             engine,
             cache: Cache::default(),
+            growth: Growth::default(),
             reloads: AtomicU64::new(0),
             changes_to_back_up: AtomicU64::new(0),
         }
@@ -103,6 +106,12 @@ macro_rules! reading {
 #[async_trait]
 impl<E: Engine> Store for SqlStore<E> {
     async fn apply(&self, change: Change) -> Result<u64, StoreError> {
+        // First, because an error afterwards would hide that the change was made.
+        for (history, now) in self.growth.count(&change) {
+            let mut transaction = self.engine.writing().await?;
+            history.trim(transaction.as_mut(), now).await?;
+            transaction.commit().await?;
+        }
         self.commit(self.engine.writing().await?, change).await
     }
 

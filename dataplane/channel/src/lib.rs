@@ -44,7 +44,8 @@ pub enum Trust {
     /// The peer has no limits, and may pass sockets.
     Full,
     /// The peer may be hostile. It can pass no socket, and a longer frame closes the channel. Nothing more is read from it while it has too
-    /// many requests in progress, or the sender [is congested](Sender::is_congested).
+    /// many requests in progress, or the sender [is congested](Sender::is_congested). A frame may contain one reply, and the peer may end
+    /// each reply once. So a caller that paces the messages limits all frames.
     None {
         /// Maximum size of a message or an answer.
         frame_bytes_max: usize,

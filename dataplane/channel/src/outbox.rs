@@ -16,11 +16,14 @@ use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use tokio::sync::Notify;
 
-use crate::frame::Frame;
+use crate::frame::{Frame, Header, Kind};
 use crate::reply::{Deliver, Owed, Ticket};
 
 /// Bytes that wait for the socket, from which on a channel is congested.
 pub(crate) const CONGESTED_BYTES: usize = 8 << 20;
+
+/// Bytes for which a frame counts while it waits, besides its length: its smallest buffer, and its entry in the backlog.
+const FRAME_BYTES: usize = 320;
 
 /// Bytes for which a file counts while it waits.
 const FILE_BYTES: usize = 8 << 10;
@@ -51,6 +54,10 @@ struct State {
     owed: BTreeMap<u64, oneshot::Sender<Infallible>>,
     /// Number of replies of the peer that exist here, including cancelled ones.
     requests: usize,
+    /// Number of frames that the peer may still send to answer or drop replies of this side.
+    answers_left: u64,
+    /// Number of frames that the peer may still send to cancel its own replies.
+    cancellations_left: u64,
 }
 
 struct Unsent {
@@ -83,11 +90,12 @@ impl Outbox {
         for reply in frame.attached.replies.drain(..) {
             let number = state.next_reply;
             state.next_reply += 1;
+            state.answers_left += 1;
             state.awaited.insert(number, reply.deliver);
             reply.ticket.get_or_init(|| Ticket(Arc::downgrade(self), number));
             tickets.push(reply.ticket);
         }
-        state.backlog_bytes += frame.bytes.len() + frame.attached.files.len() * FILE_BYTES;
+        state.backlog_bytes += FRAME_BYTES + frame.bytes.len() + frame.attached.files.len() * FILE_BYTES;
         state.backlog.push_back(Unsent {
             bytes: frame.bytes,
             written: 0,
@@ -126,6 +134,7 @@ impl Outbox {
             state.backlog_bytes -= written + std::mem::take(&mut first.files).len() * FILE_BYTES;
             if written == rest {
                 state.backlog.pop_front();
+                state.backlog_bytes -= FRAME_BYTES;
             }
         }
         true
@@ -163,6 +172,21 @@ impl Outbox {
     pub(crate) fn is_full(&self) -> bool {
         let state = self.lock();
         state.backlog_bytes >= CONGESTED_BYTES || state.requests >= REQUESTS_MAX
+    }
+
+    /// Counts a frame of a peer that isn't trusted. Returns whether an honest peer could have sent it.
+    pub(crate) fn admit(&self, header: &Header) -> bool {
+        let mut state = self.lock();
+        let is_bare = header.body_bytes == 0 && header.replies == 0;
+        let take = |left: &mut u64| left.checked_sub(1).map(|rest| *left = rest).is_some();
+        let is_expected = match header.kind {
+            Kind::Message => true,
+            Kind::Answer => take(&mut state.answers_left),
+            Kind::Dropped => is_bare && take(&mut state.answers_left),
+            Kind::Cancelled => is_bare && take(&mut state.cancellations_left),
+        };
+        state.cancellations_left += u64::from(header.replies);
+        is_expected && header.replies <= 1
     }
 
     pub(crate) async fn flushed(&self) {

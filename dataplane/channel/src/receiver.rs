@@ -96,6 +96,9 @@ impl Frames {
                 self.wait(may_take).await?;
                 continue;
             };
+            if self.trust != Trust::Full && !self.outbox.admit(&header) {
+                return Err(Closed::Invalid);
+            }
             let body = self.start + Header::BYTES..self.start + Header::BYTES + header.body_bytes as usize;
             self.start = body.end;
             let files = (header.files > 0).then(|| self.files.pop_front()).flatten();

@@ -201,3 +201,43 @@ async fn a_hostile_peer_is_not_read_while_it_does_not_read() {
     receiver.next().await.unwrap();
     assert!(matches!(other.next().await, Ok(Message::Text(_))));
 }
+
+/// Returns the first result of an end that has asked one question, and then gets these frames and an empty text.
+async fn after_frames(frames: &[(Kind, u8, &[u8])]) -> Result<Message, Closed> {
+    let (mut socket, of_other) = UnixStream::pair().unwrap();
+    let mut other = End::of(of_other, HOSTILE);
+    drop(other.ask());
+    for (kind, replies, body) in frames.iter().chain([&(Kind::Message, 0, &[0, 0][..])]) {
+        let head = [u8::try_from(body.len()).unwrap(), 0, 0, 0, *kind as u8, 0, *replies];
+        // Fails if an earlier frame has closed the channel.
+        drop(socket.write_all(&[&head[..], &[0; 16], body].concat()));
+    }
+    other.next().await
+}
+
+#[tokio::test]
+async fn a_hostile_peer_can_put_one_reply_into_a_frame_and_end_each_reply_once() {
+    use Kind::{Answer, Cancelled, Dropped};
+    assert!(after_frames(&[(Dropped, 0, &[])]).await.is_ok());
+    assert!(after_frames(&[(Answer, 1, &[7]), (Cancelled, 0, &[])]).await.is_ok());
+    let invalid: [&[(Kind, u8, &[u8])]; 7] = [
+        &[(Kind::Message, 2, &[1])],
+        &[(Answer, 2, &[7])],
+        &[(Dropped, 1, &[])],
+        &[(Dropped, 0, &[7])],
+        &[(Cancelled, 0, &[])],
+        &[(Dropped, 0, &[]), (Answer, 0, &[7])],
+        &[(Answer, 1, &[7]), (Cancelled, 0, &[]), (Cancelled, 0, &[])],
+    ];
+    for frames in invalid {
+        assert!(matches!(after_frames(frames).await, Err(Closed::Invalid)), "{frames:?}");
+    }
+}
+
+#[test]
+fn a_small_frame_that_waits_counts_with_the_memory_that_it_takes() {
+    let (socket, _unread) = UnixStream::pair().unwrap();
+    let (sender, _receiver) = open::<(), ()>(socket, HOSTILE);
+    (0..50_000).for_each(|_| sender.send(()));
+    assert!(sender.is_congested());
+}

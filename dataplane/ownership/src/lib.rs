@@ -21,8 +21,8 @@ pub use epoch::OwnedEpoch;
 pub use lease::Lease;
 pub use log_position::LogPosition;
 pub use pipeline::{
-    Attempt, Blocked, ENGINE_VERSION, FULL_TURN_BYTES, MeasuredOwner, Pipeline, STARVATION_TIMEOUT, Sending, Step,
-    TURN_BYTES_MAX,
+    APPEND_BYTES_MAX, Attempt, Blocked, ENGINE_VERSION, FULL_TURN_BYTES, MeasuredOwner, Pipeline, STARVATION_TIMEOUT,
+    Sending, Step, TURN_BYTES_MAX,
 };
 pub use standing::{STALENESS_MAX, Standing, Validity};
 pub use ticket::Ticket;

@@ -52,7 +52,7 @@ const VERDICT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Maximum payload size of an append, unless a single record is larger. Limits the impact of resends after an outage on other users of
 /// the log.
-const APPEND_BYTES_MAX: usize = SLICE_BYTES_MAX;
+pub const APPEND_BYTES_MAX: usize = SLICE_BYTES_MAX;
 
 // Includes the header of a slice.
 const _: () = assert!(SLICE_BYTES_MAX + (1 << 10) < APPEND_PAYLOAD_BYTES_MAX);

@@ -33,7 +33,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -42,13 +42,13 @@ use futures::future::{BoxFuture, OptionFuture};
 use prometheus::Registry;
 use tenure_log::EngineVersion;
 use tenure_tenant::messages::Refused;
-use tenure_types::{BootTime, Host, NodeId};
+use tenure_types::{BootTime, Host, NodeId, StreamId};
 use tenure_wire::control_v1::{self as wire, Desired, DesiredChange};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 use tracing::{debug, error, warn};
 
-use self::bulletin::users_generation;
+use self::bulletin::{NewerUsers, users_generation};
 use self::desired::{Converted, convert};
 pub use self::desired_file::{DesiredFile, DesiredFileError};
 use self::fetch::Source;
@@ -102,6 +102,8 @@ pub struct Control {
     granted: watch::Sender<BootTime>,
     /// Renewal of that lease. Outlives [`run`](Self::run), because a node that stops still has clients.
     renewal: Mutex<Option<Task>>,
+    /// Whether the session waits for the whole state that has to replace users from the bulletin.
+    awaits_state: AtomicBool,
     /// Modules of plugins. `None` if this node runs no plugins.
     modules: Option<Modules>,
     /// Source of modules. `None` without a session.
@@ -121,6 +123,8 @@ struct Received {
     unapplied: Mutex<Scope>,
     /// Number of its changes since the start that have changed users. Changed while `wanted` is locked.
     user_changes: AtomicU64,
+    /// Users from the bulletin that are newer than the state, even if they have changed nothing here. Changed while `stored` is locked.
+    noted: Mutex<NewerUsers>,
     /// Error if the last received state was refused.
     refused: watch::Sender<Option<Outdated>>,
 }
@@ -179,7 +183,8 @@ enum Acceptance {
     Same,
     /// The state is older than the current one, or differs from it in spite of the same generation.
     Refused,
-    /// The message is a change of a state that the node doesn't have, or is older than its users from the bulletin.
+    /// The message is a change of a state that the node doesn't have, or is older than its users from the bulletin. A new whole state
+    /// was stored even so, with those users.
     OutOfStep,
 }
 
@@ -196,12 +201,14 @@ impl Control {
                 wanted,
                 unapplied: Mutex::default(),
                 user_changes: AtomicU64::default(),
+                noted: Mutex::default(),
                 refused: watch::Sender::default(),
             }),
             applied: watch::Sender::default(),
             configured: watch::Sender::default(),
             granted: watch::Sender::new(BootTime::from_nanos(0)),
             renewal: Mutex::default(),
+            awaits_state: AtomicBool::default(),
             modules: None,
             source,
             fetch_errors: Mutex::default(),
@@ -324,7 +331,14 @@ impl Control {
             });
             let mut incomplete = Incomplete::default();
             if let Some((part, modules, changes)) = newest {
+                let awaited = part
+                    .awaited
+                    .iter()
+                    .map(|one| (StreamId::from_bits(one.stream), one.bytes));
+                let awaited = Vec::from_iter(awaited);
                 incomplete = Box::pin(self.apply(node, part, &scope, modules, changes)).await;
+                // Only now, so that a replica that arrives is never without its room.
+                node.tenants.services.room.set_awaited(awaited);
             }
             let Incomplete { may_retry, missing, .. } = incomplete;
             scope = incomplete.scope;
@@ -452,7 +466,7 @@ impl Received {
         }
     }
 
-    fn accept(&self, desired: Desired) -> Result<Acceptance, DesiredFileError> {
+    fn accept(&self, mut desired: Desired) -> Result<Acceptance, DesiredFileError> {
         // A panic can't leave the state behind this lock half changed.
         let mut store = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
         let (stored, generation) = (store.generation(), desired.generation);
@@ -463,7 +477,7 @@ impl Received {
             self.refused.send_replace(None);
             return Ok(Acceptance::Same);
         }
-        if (stored..users_generation(&known)).contains(&generation) {
+        if generation == stored && generation < users_generation(&known) {
             return Ok(Acceptance::OutOfStep);
         }
         // An upgraded control plane may write the same state in another way, for example with a new setting at its default.
@@ -472,6 +486,10 @@ impl Received {
             self.refuse(stored, generation);
             return Ok(Acceptance::Refused);
         }
+        let acceptance = match self.keep_newer_users(&mut desired) {
+            true => Acceptance::OutOfStep,
+            false => Acceptance::Newer,
+        };
         // 1. Store the state. 2. Have it applied. After a crash in between, the restart applies it.
         store.replace(&desired)?;
         self.wanted.send_modify(|wanted| {
@@ -479,15 +497,16 @@ impl Received {
             (*wanted, *self.unapplied()) = (Some(Arc::new(desired)), Scope::default());
         });
         self.refused.send_replace(None);
-        Ok(Acceptance::Newer)
+        Ok(acceptance)
     }
 
-    fn accept_change(&self, change: DesiredChange) -> Result<Acceptance, DesiredFileError> {
+    fn accept_change(&self, mut change: DesiredChange) -> Result<Acceptance, DesiredFileError> {
         let mut store = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
         let follows = change.after == store.generation()
             && change.desired.as_ref().is_some_and(|new| new.generation > change.after)
             && users_generation(&self.wanted.borrow()) == 0
             && self.refused.borrow().is_none();
+        let follows = follows && change.desired.as_mut().is_some_and(|new| !self.keep_newer_users(new));
         let Some(before) = self.wanted.borrow().clone().filter(|_| follows) else {
             return Ok(Acceptance::OutOfStep);
         };

@@ -1,17 +1,22 @@
 //! Entrances of the replicas of this node, at which the ports offer their clients.
 //! Guarantees that no client is lost while its replica is dormant or becomes dormant: an offer starts the replica, and waits for it. A
-//! client keeps a seat in the node's lobby until its tenant says that it has logged in or left.
+//! client keeps a seat in the node's lobby until its tenant says that it has logged in or left. The node watches every socket that it
+//! hands over, until that can take no more data.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::{IpAddr, TcpStream};
+use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::FutureExt;
-use tenure_lobby::{Lobby, Replayed, Seat};
+use tenure_lobby::{Replayed, Seat};
 use tenure_tenant::messages::{Handed, Offer, Reply, reply};
 use tenure_types::{StreamId, TenantId};
 use tokio::sync::{Notify, watch};
 
+use crate::pool::Share;
+use crate::sockets::Watched;
 use crate::tenants::{Probation, Running, Tenants};
 
 /// Entrances of all replicas. Clones share them.
@@ -45,9 +50,10 @@ pub(crate) struct Needed {
 #[derive(Debug)]
 pub(crate) struct Accepted {
     way: Reply<Handed>,
-    lobby: Lobby,
+    needed: Arc<Needed>,
     source: IpAddr,
     stream: StreamId,
+    is_heartbeat: bool,
 }
 
 impl Entrances {
@@ -87,12 +93,16 @@ impl Entrances {
             let running = state.borrow_and_update().clone();
             if let Some(running) = running {
                 if let Some(way) = running.link.offer(offer).await {
-                    let (lobby, stream) = (tenants.process.lobby.clone(), offer.stream);
+                    let (needed, stream) = (Arc::clone(&needed), offer.stream);
                     return Some(Accepted {
                         way,
-                        lobby,
+                        needed,
                         source,
                         stream,
+                        is_heartbeat: offer
+                            .sender
+                            .and(offer.header)
+                            .is_some_and(|header| header.forwarded.is_none()),
                     });
                 }
                 // A replica that has ended has told so before it dropped its offers.
@@ -125,16 +135,38 @@ impl Entrances {
 
 impl Accepted {
     /// Hands the socket over. The client's seat moves to the lobby, if it isn't there. `is_open` is dropped when the connection has ended.
-    pub(crate) fn hand(self, socket: Replayed<TcpStream>, seat: Seat, is_open: Option<Reply<()>>) {
-        let (held, has_left) = reply();
-        self.lobby.reseat(&seat, self.source, self.stream.to_bits());
+    /// Without a `file` it takes a spare one, and fails if the tenant has none left.
+    pub(crate) fn hand(
+        self,
+        socket: Replayed<TcpStream>,
+        file: Option<Share>,
+        seat: Seat,
+        is_open: Option<Reply<()>>,
+    ) -> io::Result<Arc<Watched>> {
+        let Needed { tenant, tenants, .. } = &*self.needed;
+        let sockets = &tenants.services.sockets;
+        let file =
+            (file.or_else(|| sockets.take_spare(*tenant, self.is_heartbeat))).ok_or(io::ErrorKind::QuotaExceeded)?;
+        let watched = Arc::new(sockets.watch(file, &[socket.stream.as_fd()])?);
+        let ((held, has_left), (is_held, closed)) = (reply(), reply());
+        tenants.process.lobby.reseat(&seat, self.source, self.stream.to_bits());
         self.way.send(Handed {
             socket: socket.stream.into(),
             received: socket.received,
             seat: held,
             is_open,
+            is_held,
         });
         tokio::spawn(async move { seat.unless_evicted(has_left).await });
+        let kept = Arc::clone(&watched);
+        tokio::spawn(async move {
+            // The tenant may keep its socket.
+            match closed.await {
+                Some(()) => kept.reset(),
+                None => kept.shut_down(),
+            }
+        });
+        Ok(watched)
     }
 }
 

@@ -15,6 +15,7 @@ mod counters;
 mod destinations;
 mod heartbeat;
 pub(crate) mod hello;
+mod lanes;
 mod origin;
 mod pipes;
 mod rotation;
@@ -46,6 +47,7 @@ pub(crate) use self::counters::{Counters, Refusal};
 
 use self::client::{Arrived, GRACE};
 use self::destinations::Destinations;
+use self::lanes::Lanes;
 pub(crate) use self::origin::Origin;
 use crate::layout::{GatewayLayout, ReplicaLayout};
 use crate::sockets::Sockets;
@@ -82,6 +84,7 @@ struct Forwarding {
     /// Networks whose PROXY headers are believed.
     load_balancers: watch::Sender<Vec<IpNet>>,
     counters: Arc<Counters>,
+    lanes: Arc<Lanes>,
 }
 
 /// Ports that can't be opened. Usually all have the same cause.
@@ -111,6 +114,7 @@ impl Gateway {
             closer: Closer::new(lobby.capacity()),
             load_balancers: watch::Sender::default(),
             counters: Arc::default(),
+            lanes: Arc::default(),
         };
         Self {
             runtime,
@@ -345,7 +349,7 @@ impl Forwarding {
         };
         match connected {
             // The task of the connection doesn't keep the memory that was needed to get here.
-            Ok(connected) => drop(tokio::spawn(connected.forward(Arc::clone(&self.counters)))),
+            Ok(connected) => (self.lanes).spawn(connected.tenant(), connected.forward(Arc::clone(&self.counters))),
             Err(refusal) => {
                 debug!(client = %addresses.client, to = %addresses.to, ?refusal, "closing a client");
                 self.counters.refuse(refusal);

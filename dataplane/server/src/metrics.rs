@@ -9,6 +9,7 @@
 mod families;
 mod gateway;
 mod lobby;
+mod names;
 mod plugins;
 
 use std::collections::BTreeSet;
@@ -22,10 +23,12 @@ use tenure_ownership::{MeasuredOwner, Standing};
 use tenure_tenant::REDIS_VERSION;
 use tenure_tenant::messages::{CommandTotals, Reason};
 use tenure_types::StreamId;
+use tokio::time::Instant;
 
 use self::families::{Families, Family, Label, Series, counter, gauge, histogram};
 pub(crate) use self::gateway::register_gateway;
 pub(crate) use self::lobby::register_lobby;
+use self::names::Names;
 pub(crate) use self::plugins::register_plugins;
 use crate::layout::ClusterLayout;
 use crate::tenants::{Failure, MeasuredShard as Measured, Services, Tenants};
@@ -478,6 +481,7 @@ pub struct Measurer {
     tenants: Weak<Tenants>,
     dormant: ListDormant,
     newest: Newest,
+    names: Arc<Mutex<Names>>,
     count: IntGauge,
     silent: IntGauge,
     stuck: IntGaugeVec,
@@ -537,6 +541,7 @@ impl Measurer {
             tenants,
             dormant,
             newest,
+            names: Arc::default(),
             count,
             silent,
             stuck,
@@ -579,6 +584,15 @@ impl Measurer {
         let mut measured = Vec::from_iter(workers.flatten().flatten());
         let mut streams = BTreeSet::new();
         measured.retain(|shard| streams.insert(shard.report.stream));
+        let (mut names, now) = (
+            self.names.lock().unwrap_or_else(PoisonError::into_inner),
+            Instant::now(),
+        );
+        for shard in &mut measured {
+            let (tenant, stream) = (shard.cluster.tenant, shard.report.stream);
+            (shard.measured.commands).retain(|name, _| names.admit(tenant, stream, name, now));
+            (shard.measured.errors).retain(|code, _| names.admit(tenant, stream, code, now));
+        }
         dormant.retain(|shard| streams.insert(shard.stream));
         // A panic can't leave a part of the measurements behind, because they are replaced as a whole.
         *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = (measured, dormant);

@@ -335,10 +335,15 @@ impl DataNode {
         self.counting_room(self.reports().list())
     }
 
-    /// Lets no replica count as asleep that holds its memory, whatever its tenant says. The control plane would give that away.
+    /// Lets no replica count as asleep that holds its memory, whatever its tenant says. The control plane would give that away. Lets none
+    /// serve without its memory: the control plane would move others to make room. An honest one is falling asleep then.
     fn counting_room(&self, mut reports: Vec<ReplicaReport>) -> Vec<ReplicaReport> {
-        for report in reports.iter_mut().filter(|report| report.standing == Standing::Asleep) {
-            report.is_waking |= self.tenants.services.room.is_held(report.stream);
+        for report in &mut reports {
+            if let (Standing::Asleep, true) | (Standing::Primary | Standing::Replica, false) =
+                (report.standing, self.tenants.services.room.is_held(report.stream))
+            {
+                (report.standing, report.is_waking) = (Standing::Asleep, true);
+            }
         }
         reports
     }

@@ -181,6 +181,11 @@ impl Attached {
         self.facts().is_stored
     }
 
+    /// Notes that the file of its module was removed, so that its tenant doesn't ask for it.
+    pub(crate) fn forget_module(&self) {
+        self.change(|facts| facts.is_stored = false);
+    }
+
     /// Returns the refusal by its tenant, if the layout still has the plugin.
     pub(crate) fn refusal(&self) -> Option<Refused> {
         let facts = self.facts();

@@ -39,6 +39,11 @@ impl Pool {
         Arc::new(Self { max, guaranteed, taken })
     }
 
+    /// Returns a further pool with the same guarantee, whose size is a function of this one's.
+    pub(crate) fn resized(&self, max: impl FnOnce(usize) -> usize) -> Arc<Self> {
+        Self::new(max(self.max), self.guaranteed)
+    }
+
     /// Takes an amount, unless the tenant would exceed its share.
     pub(crate) fn take(self: &Arc<Self>, tenant: TenantId, amount: usize) -> Option<Share> {
         let mut taken = self.lock();

@@ -68,7 +68,7 @@ pub enum Program {
 
 /// Child process.
 pub trait Child: Send + Sync {
-    /// Returns its use of the machine. 0 where that is unknown.
+    /// Returns its use of the machine. 0 where that is unknown, or for a compiler that the usage of its tenant includes.
     fn usage(&self) -> Usage {
         Usage::default()
     }

@@ -1,6 +1,6 @@
 //! Memory reservations of the replicas on a node.
-//! Guarantees that a replica wakes only if its reservation fits beside those of all awake replicas. It always fits unless the control plane
-//! has overcommitted the node. Leaves to the control plane to move a replica that doesn't fit.
+//! Guarantees that a replica wakes only if its reservation fits beside those of all awake and awaited replicas. It always fits unless the
+//! control plane has overcommitted the node. Leaves to the control plane to move a replica that doesn't fit.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,6 +13,8 @@ pub(crate) struct Room {
     bytes: u64,
     /// The bytes of each, and while it is held, the number of its claim. That is 0 if it was held from the start, and rises with each wake.
     reservations: Mutex<Reservations>,
+    /// The bytes of each replica that is placed here, but comes later. They count until it has a reservation.
+    awaited: Mutex<Vec<(StreamId, u64)>>,
 }
 
 type Reservations = BTreeMap<StreamId, (u64, Option<u64>)>;
@@ -26,8 +28,16 @@ pub(crate) struct Reservation {
 
 impl Room {
     pub(crate) fn new(bytes: u64) -> Self {
-        let reservations = Mutex::default();
-        Self { bytes, reservations }
+        Self {
+            bytes,
+            reservations: Mutex::default(),
+            awaited: Mutex::default(),
+        }
+    }
+
+    /// Replaces the replicas that come later, each with its bytes.
+    pub(crate) fn set_awaited(&self, awaited: Vec<(StreamId, u64)>) {
+        *self.awaited.lock().unwrap_or_else(PoisonError::into_inner) = awaited;
     }
 
     /// Sets the reservation of a replica. A new one that can't sleep is held at once, and an existing one stays held or free.
@@ -52,7 +62,8 @@ impl Room {
         let Some(&(own, None)) = all.get(&stream) else {
             return true;
         };
-        let fits = held_bytes(all.values()).saturating_add(own) <= self.bytes;
+        let used_bytes = held_bytes(all.values()).saturating_add(self.awaited_bytes(&all));
+        let fits = used_bytes.saturating_add(own) <= self.bytes;
         let claim = fits.then(|| next_claim(&all));
         all.insert(stream, (own, claim));
         fits
@@ -87,6 +98,12 @@ impl Room {
     /// Frees the reservation of a replica that has fallen asleep.
     pub(crate) fn free(&self, stream: StreamId) {
         self.lock().entry(stream).and_modify(|(_, claim)| *claim = None);
+    }
+
+    fn awaited_bytes(&self, all: &Reservations) -> u64 {
+        let awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+        let absent = awaited.iter().filter(|(stream, _)| !all.contains_key(stream));
+        absent.map(|(_, bytes)| *bytes).fold(0, u64::saturating_add)
     }
 
     fn lock(&self) -> MutexGuard<'_, Reservations> {
@@ -139,5 +156,18 @@ mod tests {
         assert_eq!(room.uncovered(), [(racer, 60)].into());
         set(racer, 60, false);
         assert_eq!(room.uncovered(), [(racer, 60)].into());
+    }
+
+    #[test]
+    fn no_replica_wakes_into_the_memory_of_one_that_comes_later() {
+        let [fork, small, large] = [1, 2, 3].map(StreamId::from_bits);
+        let room = Room::new(100);
+        let set = |stream, bytes, may_sleep| room.set(stream, Reservation { bytes, may_sleep });
+        set(small, 30, true);
+        set(large, 60, true);
+        room.set_awaited(vec![(fork, 70)]);
+        assert!(!room.take(large));
+        set(fork, 70, false);
+        assert!(room.take(small) && room.uncovered().is_empty(), "it counts once");
     }
 }

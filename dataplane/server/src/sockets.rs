@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use socket2::SockRef;
 use tenure_types::TenantId;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
@@ -28,11 +27,17 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// Ratio of the kernel's threshold of pressure to the memory that a tenant's sockets can always hold.
 const GUARANTEED_DIVISOR: u64 = 16;
 
+/// Ratio of the files for clients to the spare ones of each kind, and the maximum number of those.
+const SPARE_DIVISOR: usize = 32;
+const SPARE_FILES_MAX: usize = 1024;
+
 /// Sockets of all tenants of a node.
 #[derive(Debug)]
 pub(crate) struct Sockets {
     /// Files of the node for them.
     pub(crate) files: Arc<Pool>,
+    /// Files for clients that only get an error, and for heartbeats. Without these, all clients of their node are closed.
+    spare_files: [Arc<Pool>; 2],
     connections: Mutex<BTreeMap<u64, Connection>>,
     next_id: AtomicU64,
     /// Whether closed sockets are kept. Those that are dropped count for nobody, and may hold half of the threshold together.
@@ -58,12 +63,18 @@ pub(crate) struct Watched {
 impl Sockets {
     pub(crate) fn new(files: Arc<Pool>) -> Arc<Self> {
         Arc::new(Self {
+            spare_files: [(); 2].map(|()| files.resized(|max| (max / SPARE_DIVISOR).min(SPARE_FILES_MAX))),
             files,
             connections: Mutex::default(),
             next_id: AtomicU64::new(0),
             keeps_closed: AtomicBool::new(false),
             resets: AtomicU64::new(0),
         })
+    }
+
+    /// Takes a file for a connection that a tenant gets even if it has used its share.
+    pub(crate) fn take_spare(&self, tenant: TenantId, is_heartbeat: bool) -> Option<Share> {
+        (self.spare_files[usize::from(is_heartbeat)].take(tenant, 1)).or_else(|| self.files.take(tenant, 1))
     }
 
     /// Watches the sockets of one connection. `files` has to cover a further handle of each.
@@ -166,14 +177,6 @@ impl Watched {
     /// Ends the connection with a reset, which frees its memory and its local port at once.
     pub(crate) fn reset(&self) {
         reset(&self.sockets());
-    }
-
-    /// Lets the connection end with a reset when its last handle is closed, unless both sides have ended it by then.
-    pub(crate) fn reset_on_close(self) {
-        let removed = self.all.lock().remove(&self.id);
-        for socket in removed.iter().flat_map(|connection| &*connection.sockets) {
-            let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
-        }
     }
 
     fn sockets(&self) -> Arc<[TcpStream]> {

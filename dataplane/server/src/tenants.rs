@@ -16,6 +16,7 @@ mod log_calls;
 mod renewals;
 mod strangers;
 mod supervisor;
+mod unread;
 mod users_lease;
 mod watch;
 

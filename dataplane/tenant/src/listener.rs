@@ -12,11 +12,13 @@ mod heartbeats;
 mod tests;
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{self, Poll, Wake};
 use std::time::Duration;
 
@@ -102,8 +104,25 @@ struct Arrival {
     /// Verified certificate of the client.
     certificate: Option<CertificateDer<'static>>,
     seat: Seat,
-    /// Held for the node, which has a handle of the socket until this is dropped.
+    /// Held for the node until the connection has ended.
     is_open: Option<Reply<()>>,
+    /// Whether the connection is to end with a reset: another node has forwarded it, and its client isn't known to have logged in.
+    resets: Arc<AtomicBool>,
+}
+
+/// Tells the node how to end a socket, once this process has closed it. After an orderly end, a stranger would leave the forwarding node
+/// a port in TIME-WAIT. And that end would wait behind the replies that a stranger doesn't take.
+struct Holding {
+    is_held: Option<Reply<()>>,
+    resets: Arc<AtomicBool>,
+}
+
+impl Drop for Holding {
+    fn drop(&mut self) {
+        if let Some(is_held) = self.is_held.take_if(|_| self.resets.load(Ordering::Relaxed)) {
+            is_held.send(());
+        }
+    }
 }
 
 /// Way by which the clients of one replica come.
@@ -284,12 +303,18 @@ impl Listener {
         }
         replica.frontend.involve(&client);
         let (replica, forwarder, is_open) = (self.replica.clone(), arrival.forwarder, arrival.is_open);
+        let resets = arrival.resets;
         running.connections.spawn_local(async move {
-            replica.metered(|| !client.is_admitted(), &mut connection).await;
-            if let Some(is_open) = is_open.filter(|_| forwarder.is_some() && !client.is_admitted()) {
-                is_open.send(());
-            }
-            drop(forwarder);
+            // After each step, because a replica that stops may drop this task.
+            let serving = poll_fn(|cx| {
+                let polled = connection.poll_unpin(cx);
+                if client.is_admitted() {
+                    resets.store(false, Ordering::Relaxed);
+                }
+                polled
+            });
+            replica.metered(|| !client.is_admitted(), serving).await;
+            drop((is_open, forwarder));
         });
     }
 
@@ -306,6 +331,7 @@ impl Listener {
             certificate: None,
             seat: Seat::default(),
             is_open: None,
+            resets: Arc::default(),
         };
         self.admit(&offer, &mut arrival, heartbeats)?;
         if offer.addresses.purpose == Purpose::OverLimit {
@@ -316,11 +342,19 @@ impl Listener {
         let of_node =
             |header: &Header| header.forwarded.is_none() && *header != Header::naming(self.replica.get().stream());
         if let Some(header) = offer.header.filter(of_node) {
-            heartbeats.connect(offer.sender.map(|_| header.forwarder)?, stream);
+            heartbeats.connect(offer.sender.map(|_| header.forwarder)?, (stream, handed.is_held));
             return None;
         }
         (arrival.seat, arrival.is_open) = (Seat::elsewhere(async move { seat.closed().await }), handed.is_open);
-        let (received, stream) = (handed.received, self.closer.guard(stream));
+        let (is_held, resets) = (Some(handed.is_held), Arc::clone(&arrival.resets));
+        let (received, mut stream) = (
+            handed.received,
+            self.closer.guard(stream).holding(Holding { is_held, resets }),
+        );
+        if offer.header.is_some_and(|header| header.forwarded.is_some()) && arrival.is_open.is_none() {
+            arrival.resets.store(true, Ordering::Relaxed);
+            stream = stream.abrupt_if(Arc::clone(&arrival.resets));
+        }
         Some((Replayed { received, stream }, arrival))
     }
 

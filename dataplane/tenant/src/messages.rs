@@ -275,8 +275,11 @@ pub struct Handed {
     pub received: Vec<u8>,
     /// Seat in the node's lobby. Dropped at the login, and closed if the client is evicted before.
     pub seat: Reply<()>,
-    /// Dropped when the connection has ended, if the node wants to know that. Answered instead for a forwarded client that has never logged in.
+    /// Dropped when the connection has ended. Only for a client that has come to this node's own gateway, and so has no other node in between.
     pub is_open: Option<Reply<()>>,
+    /// Dropped when the socket is closed, after it has lingered. The node then shuts it down, or resets it if this is answered.
+    /// Until then it counts for the tenant.
+    pub is_held: Reply<()>,
 }
 
 /// Status of a stream, as reported by the leader of its log group.

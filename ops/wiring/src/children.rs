@@ -17,8 +17,12 @@ use tenure_server::Usage;
 use crate::cgroups::field;
 use crate::confine::THIS_PROGRAM;
 
-/// Variable for the options of jemalloc, and those of each child. By default jemalloc keeps freed pages for 10 s, and they count as held.
+/// Variable for the options of jemalloc, and those of a tenant's process. By default jemalloc keeps freed pages for 10 s, and they count as held.
 pub(crate) const ALLOCATOR_OPTIONS: (&str, &str) = ("_RJEM_MALLOC_CONF", "dirty_decay_ms:1000");
+
+/// The same for a child that can't start threads. Otherwise jemalloc could want one for a further arena, and would retry without a pause.
+pub(crate) const CONFINED_ALLOCATOR_OPTIONS: (&str, &str) =
+    (ALLOCATOR_OPTIONS.0, "dirty_decay_ms:1000,max_background_threads:1");
 
 /// Children of this process that run. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -83,7 +87,7 @@ pub(crate) fn command(arguments: &[&str], socket: UnixStream) -> Command {
     let mut command = Command::new(THIS_PROGRAM);
     command.arg0("tenure").args(arguments);
     command.arg(format!("--die-with-parent={}", process::id())).env_clear();
-    command.envs([ALLOCATOR_OPTIONS]);
+    command.envs([CONFINED_ALLOCATOR_OPTIONS]);
     // A child could fill the parent's log, or forge its lines.
     (command.stdin(OwnedFd::from(socket)).stdout(Stdio::null())).stderr(Stdio::null());
     command

@@ -64,13 +64,21 @@ const ALLOWED: &[c_long] = &[
     libc::SYS_getrandom,
 ];
 
+/// Whether a process may start threads in the sandbox.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NewThreads {
+    /// Something else has to bound their number.
+    Allowed,
+    Denied,
+}
+
 /// Enters the sandbox, for good. `limit` can set resource limits: after Landlock, which needs a descriptor, and before the filter forbids that.
-pub(crate) fn enter(limit: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+pub(crate) fn enter(new_threads: NewThreads, limit: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     // Finds the vDSO while that is allowed. Otherwise each reading of a clock would be a system call.
     let _ = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     deny_access(true).map_err(io::Error::other)?;
     limit()?;
-    match seccompiler::apply_filter_all_threads(&filter().map_err(io::Error::other)?) {
+    match seccompiler::apply_filter_all_threads(&filter(new_threads).map_err(io::Error::other)?) {
         Err(error) if !is_lacking(&error) => Err(io::Error::other(error)),
         Ok(()) | Err(_) => Ok(()),
     }
@@ -80,7 +88,7 @@ pub(crate) fn enter(limit: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
 pub(crate) fn probe() -> Sandbox {
     let attempt = || Sandbox {
         has_landlock: deny_access(false).unwrap_or(false),
-        has_seccomp: filter().is_ok_and(|filter| seccompiler::apply_filter(&filter).is_ok()),
+        has_seccomp: filter(NewThreads::Allowed).is_ok_and(|filter| seccompiler::apply_filter(&filter).is_ok()),
     };
     let tried = thread::Builder::new().spawn(attempt).ok();
     tried.and_then(|thread| thread.join().ok()).unwrap_or_default()
@@ -104,7 +112,7 @@ fn deny_access(for_all_threads: bool) -> Result<bool, RulesetError> {
 }
 
 /// Returns the filter. A call that it doesn't allow fails as one that the kernel lacks, for which libraries have a way around.
-fn filter() -> Result<BpfProgram, BackendError> {
+fn filter(new_threads: NewThreads) -> Result<BpfProgram, BackendError> {
     let is = |index, value| (index, SeccompCmpOp::Eq, u64::from(libc::c_int::cast_unsigned(value)));
     // The argument has all bits of `needed`, and besides them only some of `optional`.
     let has = |index, needed: libc::c_int, optional: libc::c_int| {
@@ -163,6 +171,9 @@ fn filter() -> Result<BpfProgram, BackendError> {
         let rule = |all: Vec<_>| SeccompRule::new(all.into_iter().map(condition).collect::<Result<_, _>>()?);
         rules.insert(call, alternatives.into_iter().map(rule).collect::<Result<_, _>>()?);
     }
+    if new_threads == NewThreads::Denied {
+        rules.remove(&libc::SYS_clone);
+    }
     let otherwise = SeccompAction::Errno(libc::ENOSYS.cast_unsigned());
     SeccompFilter::new(rules, otherwise, SeccompAction::Allow, env::consts::ARCH.try_into()?)?.try_into()
 }
@@ -176,5 +187,17 @@ mod tests {
         let attempt = || (deny_access(false).unwrap(), std::fs::read("/proc/self/status").is_err());
         let (has_landlock, is_denied) = thread::spawn(attempt).join().unwrap();
         assert_eq!((is_denied, probe().has_landlock), (has_landlock, has_landlock));
+    }
+
+    #[test]
+    fn a_process_starts_threads_only_if_it_is_allowed_to() {
+        for (new_threads, is_allowed) in [(NewThreads::Allowed, true), (NewThreads::Denied, false)] {
+            let attempt = move || {
+                let has_filter = seccompiler::apply_filter(&filter(new_threads).unwrap()).is_ok();
+                (has_filter, thread::Builder::new().spawn(|| {}).is_ok())
+            };
+            let (has_filter, has_started) = thread::spawn(attempt).join().unwrap();
+            assert_eq!(has_started, is_allowed || !has_filter);
+        }
     }
 }

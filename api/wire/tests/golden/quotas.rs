@@ -54,6 +54,13 @@ pub(super) fn rows() -> Vec<Row> {
             "20 01",
         ),
         Row::of(
+            Desired {
+                awaited: vec![Awaited { stream: 1, bytes: 2 }],
+                ..Desired::default()
+            },
+            "2a 0b 09 0100000000000000 10 02",
+        ),
+        Row::of(
             Down {
                 message: Some(down::Message::UsersLease(5)),
             },

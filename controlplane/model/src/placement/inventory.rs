@@ -45,6 +45,8 @@ pub(super) struct NodeResources {
     pub(super) ports_resting: BTreeMap<u16, Option<Heir>>,
     /// Taken ports that only a retired replica has.
     ports_retired: BTreeMap<u16, RetiredPort>,
+    /// Number of taken ports that each tenant has for itself.
+    ports_owned: BTreeMap<TenantKey, u64>,
     /// Port that replicas share, or have shared.
     shared_port: Option<u16>,
     /// Members that the node has to host. Replicas that are being removed only count for memory and ports.
@@ -69,6 +71,8 @@ struct RetiredPort {
     since: WallTime,
     /// Number of further ports that the quota of the tenant allows.
     quota_left: u64,
+    /// Number of ports of one node from which the tenant reuses these before free ones: half of its quota.
+    node_share: u64,
 }
 
 /// Whether a node accepts new shards.
@@ -96,6 +100,8 @@ pub struct Allocation {
     node: NodeId,
     port: u16,
     shares_port: bool,
+    /// `None` if only the port is kept.
+    tenant: Option<TenantKey>,
     bytes: u64,
     /// `None` if the replica is being removed or replaced.
     member: Option<Member>,
@@ -117,6 +123,7 @@ impl Allocation {
                 node: replica.node,
                 port: replica.port,
                 shares_port: replica.shares_port,
+                tenant: Some(cluster.tenant),
                 bytes: bytes.saturating_add(world.excess_bytes(shard, replica.node)),
                 member: (stays && replica.state == ReplicaState::Wanted).then_some(Member {
                     cluster: cluster.id,
@@ -131,7 +138,9 @@ impl Allocation {
                     shard: shard.id,
                     since: replica.since,
                     quota_left: 0,
+                    node_share: 0,
                 }),
+                tenant: Some(cluster.tenant),
                 bytes: world.excess_bytes(shard, replica.node),
                 ..Self::port(replica.node, replica.port)
             }));
@@ -144,6 +153,7 @@ impl Allocation {
             node,
             port,
             shares_port: false,
+            tenant: None,
             bytes: 0,
             member: None,
             retired: None,
@@ -179,11 +189,11 @@ impl Inventory {
             .iter_mut()
             .flat_map(|node| node.ports_retired.values_mut())
         {
-            retired.quota_left = *quotas.entry(retired.tenant).or_insert_with(|| {
+            (retired.quota_left, retired.node_share) = *quotas.entry(retired.tenant).or_insert_with(|| {
                 let ports = world
                     .tenant(retired.tenant)
                     .map(|tenant| quota_use(world, &[], tenant, Quota::Ports));
-                ports.map_or(0, |ports| ports.max.saturating_sub(ports.used))
+                ports.map_or((0, 0), |ports| (ports.max.saturating_sub(ports.used), ports.max / 2))
             });
         }
         let dead = Vec::from_iter(world.nodes.iter().filter(|node| !alive(node)));
@@ -200,6 +210,7 @@ impl Inventory {
             node: placed.node,
             port: placed.port,
             shares_port: placed.shares_port,
+            tenant: Some(request.tenant),
             bytes: request.memory_bytes,
             member: Some(Member {
                 cluster: request.cluster,
@@ -255,7 +266,11 @@ impl Inventory {
             node.promised_bytes += u128::from(allocation.bytes);
             node.members.extend(allocation.member);
             if node.shared_port != Some(allocation.port) {
-                match (node.ports_taken.insert(allocation.port), allocation.retired) {
+                let is_new = node.ports_taken.insert(allocation.port);
+                if let Some(tenant) = allocation.tenant.filter(|_| is_new && !allocation.shares_port) {
+                    *node.ports_owned.entry(tenant).or_default() += 1;
+                }
+                match (is_new, allocation.retired) {
                     (true, Some(retired)) => node.ports_retired.insert(allocation.port, retired),
                     (false, _) | (_, None) => node.ports_retired.remove(&allocation.port),
                 };
@@ -305,6 +320,7 @@ impl NodeResources {
             ports_taken: BTreeSet::new(),
             ports_resting: BTreeMap::new(),
             ports_retired: BTreeMap::new(),
+            ports_owned: BTreeMap::new(),
             shared_port: None,
             members: Vec::new(),
         }
@@ -331,7 +347,7 @@ impl NodeResources {
     }
 
     /// Returns the resting ports that a request may take: those of the same cluster, and then those that have rested longest. Near its
-    /// quota, those of the tenant's retired replicas follow.
+    /// quota or its share of the node, those of the tenant's retired replicas follow.
     pub(super) fn old_ports(&self, request: &PlacementRequest) -> Vec<u16> {
         let resting = self
             .ports_resting
@@ -343,12 +359,15 @@ impl NodeResources {
         resting.chain(self.retired_ports(request, true)).collect()
     }
 
-    /// Returns the ports of the tenant's retired replicas, oldest first, if `would_exceed` matches whether new ports exceed its quota.
+    /// Returns the ports of the tenant's retired replicas, oldest first, if `would_exceed` matches whether new ports exceed its quota or its
+    /// share of the node.
     fn retired_ports(&self, request: &PlacementRequest, would_exceed: bool) -> Vec<u16> {
         // With two for the URLs.
         let needed = u64::from(request.shards) * request.members() as u64 + 2;
-        let fits =
-            |retired: &RetiredPort| retired.tenant == request.tenant && (retired.quota_left < needed) == would_exceed;
+        // Resting ports are taken first, so they add nothing. A node has at most one member of each shard.
+        let owned = self.ports_owned.get(&request.tenant).copied().unwrap_or(0) + u64::from(request.shards);
+        let exceeds = |retired: &RetiredPort| retired.quota_left < needed || retired.node_share < owned;
+        let fits = |retired: &RetiredPort| retired.tenant == request.tenant && exceeds(retired) == would_exceed;
         let mut own = Vec::from_iter(self.ports_retired.iter().filter(|(_, retired)| fits(retired)));
         own.sort_by_key(|(_, retired)| retired.since);
         own.into_iter().map(|(port, _)| *port).collect()

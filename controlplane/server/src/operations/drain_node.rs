@@ -8,6 +8,7 @@
 //! Guarantees that a drain which has succeeded leaves a node that no client needs, unless it was asked to keep them.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use tenure_admin::{self as api, MoveKind, reason};
@@ -88,6 +89,7 @@ fn start<W: Workflow>(
         keeps_replicas: requested.keep_replicas,
         parallel: requested.parallel.unwrap_or(PARALLEL_DEFAULT),
         shards: work.left(),
+        is_for_restart: false,
     };
     let mut operation = workflow::new(view, None, &workflow(drain));
     operation
@@ -172,6 +174,9 @@ pub(crate) struct DrainNode {
     parallel: u8,
     /// Number of shards that needed the node at first.
     shards: usize,
+    /// Whether shards stay that have nowhere to go.
+    #[serde(default)]
+    is_for_restart: bool,
 }
 
 impl Workflow for DrainNode {
@@ -208,21 +213,19 @@ impl Workflow for DrainNode {
 }
 
 impl DrainNode {
-    /// Plans a drain before a restart, as a part of another workflow. `None` if the node is not in service, or if a shard has nowhere to go.
+    /// Plans a drain before a restart, as a part of another workflow. `None` if the node is not in service.
     pub(super) fn for_restart(view: &View, node: NodeId) -> Option<(Self, Change)> {
         let node = view.node(node).filter(|node| node.policy == NodePolicy::Active)?;
         let policy = check_forwarders(view, node).map_or(NodePolicy::Cordoned, |()| NodePolicy::Drained);
         let change = with_policy(view, node, policy, "node-draining", "is being drained for a restart");
-        let after = view.after(&change);
-        let work = Work::of(&after, node.id, true);
-        work.planned(&after, node.id).ok()?;
         let drain = Self {
             node: node.id,
             policy_before: node.policy,
             generation: view.generation + 1,
             keeps_replicas: true,
             parallel: PARALLEL_DEFAULT,
-            shards: work.left(),
+            shards: Work::of(&view.after(&change), node.id, true).left(),
+            is_for_restart: true,
         };
         Some((drain, change))
     }
@@ -242,9 +245,8 @@ impl DrainNode {
         }
         let work = Work::of(view, self.node, self.keeps_replicas);
         let mut free = usize::from(self.parallel).saturating_sub(work.running.len());
-        let (mut planner, mut obstacle) = (None, None);
-        // Limited, because a placement that fails is tried again in every pass.
-        for (kind, shard) in work.waiting.iter().take(PARALLEL_MAX.into()) {
+        let (mut planner, mut obstacle, mut may_go_on) = (None, None, !work.running.is_empty());
+        for (kind, shard) in work.next(view, free) {
             if free == 0 {
                 break;
             }
@@ -261,6 +263,7 @@ impl DrainNode {
                     None => Err("no replica on another node follows yet".to_owned()),
                 },
             };
+            may_go_on |= begun.is_ok() || *kind == MoveKind::Primary;
             match begun {
                 Ok(writes) => {
                     writes.into_iter().for_each(|write| run.write(write));
@@ -269,13 +272,14 @@ impl DrainNode {
                 Err(reason) => obstacle = obstacle.or(Some(format!("{}: {reason}", view.path_of(shard)))),
             }
         }
-        if work.left() == 0 {
+        if work.left() == 0 || self.is_for_restart && !may_go_on {
             let is_hosting = view
                 .replicas_on(self.node)
                 .any(|replica| is_still_hosted(view, replica));
             return is_hosting.then(|| Progress::At(MOVE, format!("{name} stops its last replicas")));
         }
-        let (all, waiting) = (self.shards.max(work.left()), work.running.first().or(obstacle.as_ref()));
+        let running = work.running.first().map(|(_, state)| state);
+        let (all, waiting) = (self.shards.max(work.left()), running.or(obstacle.as_ref()));
         let waiting = waiting.map(|waiting| format!("; {waiting}")).unwrap_or_default();
         Some(Progress::At(
             MOVE,
@@ -287,7 +291,7 @@ impl DrainNode {
 /// Shards that still need a node.
 struct Work<'v> {
     /// States of the moves and handovers in progress.
-    running: Vec<String>,
+    running: Vec<(&'v Shard, String)>,
     /// The others, largest first, because those are the hardest to place.
     waiting: Vec<(MoveKind, &'v Shard)>,
 }
@@ -301,13 +305,13 @@ impl<'v> Work<'v> {
         for (replica, shard) in members.filter_map(|replica| Some((replica, view.shard(replica.shard)?))) {
             let is_primary = view.primary_of(shard) == Some(node);
             if let Some(state) = moves::in_progress(view, replica) {
-                running.push(state);
+                running.push((shard, state));
             } else if shard.has_ended() {
                 // The replica has no data, and is retired soon.
             } else if !keeps_replicas || open_members(view, shard).next().is_none() {
                 waiting.push((MoveKind::Replica, shard));
             } else if is_handing_over(view, shard) {
-                running.push(format!("{}: the primary hands over", view.path_of(shard)));
+                running.push((shard, format!("{}: the primary hands over", view.path_of(shard))));
             } else if is_primary {
                 waiting.push((MoveKind::Primary, shard));
             }
@@ -318,6 +322,22 @@ impl<'v> Work<'v> {
 
     fn left(&self) -> usize {
         self.running.len() + self.waiting.len()
+    }
+
+    /// Returns the shards that a pass tries to move, with so many free slots: the largest ones, and at least one of each tenant.
+    /// Not all, because a placement that fails is tried again in every pass. For the last slot, a tenant that has all others comes last:
+    /// its moves may never end.
+    fn next(&self, view: &View, free: usize) -> Vec<&(MoveKind, &'v Shard)> {
+        let tenant_of = |shard: &Shard| view.cluster(shard.cluster).map(|cluster| cluster.tenant);
+        let mut tenants = BTreeSet::new();
+        let ranked = self.waiting.iter().enumerate();
+        let tried = ranked.filter(|(rank, (_, shard))| tenants.insert(tenant_of(shard)) || *rank < PARALLEL_MAX.into());
+        let mut tried = Vec::from_iter(tried.map(|(_, waiting)| waiting));
+        let others = self.running.iter().map(|(shard, _)| *shard);
+        let (first, last) = tried.split_at_mut_checked(free.saturating_sub(1)).unwrap_or_default();
+        let holders = BTreeSet::from_iter(others.chain(first.iter().map(|(_, shard)| *shard)).map(tenant_of));
+        last.sort_by_key(|(_, shard)| holders.len() == 1 && holders.contains(&tenant_of(shard)));
+        tried
     }
 
     /// Returns the first moves as they would be made now. Fails if one of them has no room.

@@ -1,14 +1,16 @@
 //! Operation that spreads replicas and primaries evenly over the data nodes.
-//! Guarantees that it makes no other moves than those in its response, in that order. One that no longer fits is left out.
+//! Guarantees that it makes no other moves than those in its response, in that order. One that no longer fits is left out,
+//! and one that takes too long is not waited for.
 
 mod plan;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tenure_admin::{self as api, MoveKind};
 use tenure_control_model::{Change, ClusterId, Lock, Role, Shard, ShardId, World, Write};
-use tenure_types::NodeId;
+use tenure_types::{NodeId, WallTime};
 
 use crate::handover::{hand_over, is_handing_over};
 use crate::moves::{self, PARALLEL_DEFAULT, PLANNED_MAX, Planner, Target};
@@ -18,6 +20,10 @@ use crate::waits::{follows, is_still_hosted};
 use crate::workflow::{self, Progress, Run, Workflow};
 
 const MOVE: &str = "move replicas";
+
+/// Time without progress after which handovers, or moves of replicas, are no longer waited for. A tenant can keep its own from ending.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 pub(crate) const REQUEST: Request = Request {
     name: "rebalance_nodes",
@@ -44,8 +50,8 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
     }
     let rebalance = Rebalance {
         moves: plan::moves(view, PLANNED_MAX),
-        begun: 0,
         parallel: requested.parallel.unwrap_or(PARALLEL_DEFAULT),
+        ..Rebalance::default()
     };
     let show = |next: &Planned| {
         Some(moves::show(
@@ -67,11 +73,16 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
     )
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Rebalance {
     moves: Vec<Planned>,
     /// Number of moves that were begun or left out.
     begun: usize,
+    /// Number of the first moves that are no longer waited for.
+    #[serde(default)]
+    abandoned: usize,
+    /// Time at which one of these numbers last rose.
+    changed_at: Option<WallTime>,
     parallel: u8,
 }
 
@@ -88,9 +99,29 @@ impl Rebalance {
     pub(crate) fn of_primaries(view: &View, to: &BTreeSet<NodeId>) -> Self {
         Self {
             moves: plan::displaced_primaries(view, to, PLANNED_MAX),
-            begun: 0,
             parallel: PARALLEL_DEFAULT,
+            ..Self::default()
         }
+    }
+
+    fn is_late(&self, run: &Run<'_>) -> bool {
+        let timeout = match self.moves.iter().any(|planned| planned.kind == MoveKind::Replica) {
+            true => MOVE_TIMEOUT,
+            false => HANDOVER_TIMEOUT,
+        };
+        run.view
+            .waited_since(self.changed_at.unwrap_or(run.operation.created_at))
+            > timeout
+    }
+
+    /// Stores the numbers of moves that are begun and abandoned.
+    fn go_on(&self, run: &mut Run<'_>, begun: usize, abandoned: usize) {
+        run.remember(&Self {
+            begun,
+            abandoned,
+            changed_at: Some(run.view.now),
+            ..self.clone()
+        });
     }
 
     /// Returns the target of each move.
@@ -113,18 +144,17 @@ impl Workflow for Rebalance {
 
     fn advance(&self, run: &mut Run<'_>) -> Progress {
         let (view, all) = (run.view, self.moves.len());
-        let begun = self.moves.iter().take(self.begun);
+        let begun = self.moves.iter().take(self.begun).skip(self.abandoned);
         let running = Vec::from_iter(begun.filter_map(|begun| busy(view, view.shard(begun.shard)?)));
         let mut waiting = running.first().cloned();
         match self.moves.get(self.begun) {
+            _ if !running.is_empty() && self.is_late(run) => self.go_on(run, self.begun, self.begun),
             Some(next) if running.len() < self.parallel.into() => match next.begin(view, running.is_empty()) {
                 Ok(writes) => {
                     writes.into_iter().for_each(|write| run.write(write));
-                    run.remember(&Self {
-                        begun: self.begun + 1,
-                        ..self.clone()
-                    });
+                    self.go_on(run, self.begun + 1, self.abandoned);
                 }
+                Err(_) if self.is_late(run) => self.go_on(run, self.begun + 1, self.begun + 1),
                 Err(obstacle) => waiting = waiting.or(Some(obstacle)),
             },
             None if running.is_empty() => {

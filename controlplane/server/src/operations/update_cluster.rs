@@ -321,7 +321,8 @@ fn plan(
     let tenant = call.tenant(view)?;
     settings::permit(call, view, tenant, &new, Some(&old))?;
     // Replicas that are added together with a lower limit count with the old one, which may stay. Those that go get a higher one first.
-    settings::check_limits(view, tenant, &counted_spec(view, &after), Some(&reserved))?;
+    let counted = counted_spec(view, stored);
+    settings::check_limits(view, tenant, &counted_spec(view, &after), Some(&counted))?;
     make_room(view, &mut change, &mut after, &reserved)?;
     if new.mode() == ClusterMode::Cluster {
         change.writes.extend(replicas::own_ports(&view.after(&change), &after)?);

@@ -31,6 +31,9 @@ const SETTLE: Duration = Duration::from_secs(3);
 /// Time in which a stopped process has to report again, and in which a problem has to pass.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Time after which a data node restarts with the shards that have not left. A tenant can keep its own from doing so.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3600);
+
 pub(crate) const REQUEST: Request = Request {
     name: "upgrade",
     doc: "Restarts the processes one by one with the version that is installed on their machines.\n\n\
@@ -299,7 +302,17 @@ impl Upgrade {
             .as_ref()
             .and_then(|drain| drain.empty(run, sends_clients_away))
         {
-            Some(Progress::At(_, detail)) => format!("{name} hands over: {detail}"),
+            Some(Progress::At(_, detail)) if run.view.waited_since(self.since) <= DRAIN_TIMEOUT => {
+                format!("{name} hands over: {detail}")
+            }
+            Some(Progress::At(_, detail)) => {
+                run.event(
+                    "node-drained",
+                    format!("{name} restarts after an hour of draining: {detail}"),
+                );
+                self.enter(Phase::Checking, run.view);
+                format!("{name} keeps its last shards")
+            }
             Some(Progress::Done(_) | Progress::Failed(_)) | None => {
                 self.enter(Phase::Checking, run.view);
                 format!("{name} has handed over")

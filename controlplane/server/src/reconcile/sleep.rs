@@ -28,39 +28,43 @@ pub(super) fn plan(view: &View) -> Vec<Change> {
 
 /// Returns a move with the turn of its tenant.
 fn plan_move(view: &View, node: &Node, replicas: &[&Replica]) -> Option<(u64, Change)> {
-    let stays = |replica: &&Replica| replica.state == ReplicaState::Wanted && view.successor_of(replica).is_none();
-    let staying = || {
-        let replicas = replicas.iter().copied().filter(stays);
+    let wanted = || {
+        let replicas = replicas
+            .iter()
+            .copied()
+            .filter(|replica| replica.state == ReplicaState::Wanted);
         replicas.filter_map(|replica| Some((replica, view.shard(replica.shard)?)))
     };
-    let needed = staying().map(|(_, shard)| needed_bytes(view, shard));
+    // The old replica of a move counts, too: it can hold its room for as long as its tenant delays the move.
+    let needed = wanted().map(|(_, shard)| needed_bytes(view, shard));
     if needed.fold(0, u64::saturating_add) <= node.memory_bytes {
         return None;
     }
+    let staying = || wanted().filter(|(replica, _)| view.successor_of(replica).is_none());
     let refused = BTreeSet::from_iter(
         view.report_of(node.id)?
             .refusals
             .iter()
             .filter_map(|refusal| refusal.stream),
     );
-    let standing = |shard| view.seen(shard, node.id).map(|seen| seen.standing);
+    let standing = |shard: &Shard| view.seen(shard, node.id).map(|seen| seen.standing);
     let settled = || {
         staying()
             .filter(|(replica, _)| replica.replaces.is_none())
             .map(|(_, shard)| shard)
     };
-    let waiting =
-        settled().filter(|shard| refused.contains(&shard.stream) && standing(shard) == Some(Standing::Loading));
+    let waits = |shard: &Shard| refused.contains(&shard.stream) && standing(shard) == Some(Standing::Loading);
+    let serves = |shard: &Shard| matches!(standing(shard), Some(Standing::Primary | Standing::Replica));
+    // One that has only begun to wake may get a refusal next, and must not displace another. One that can't sleep has its room from the start.
+    let has_room = |shard: &Shard| {
+        let lacks_room = waits(shard) || matches!(standing(shard), Some(Standing::Asleep | Standing::Waking));
+        serves(shard) || !(view.can_sleep(shard) || lacks_room)
+    };
     // A wake-up can race with the placement of another replica. The node is then over its limit, although no replica waits.
-    let awake = settled().filter(|shard| {
-        view.can_sleep(shard) && matches!(standing(shard), Some(Standing::Primary | Standing::Replica))
-    });
-    // One that has only begun to wake may get a refusal next, and must not displace another.
-    let is_race = !staying().any(|(_, shard)| {
-        let has_room = matches!(standing(shard), Some(Standing::Primary | Standing::Replica));
-        !view.is_asleep(shard) && !has_room
-    });
-    let awake = awake.filter(|_| is_race);
+    let held = staying().filter_map(|(_, shard)| has_room(shard).then_some(view.reserved_bytes(shard)));
+    let is_race = held.fold(0, u64::saturating_add) > node.memory_bytes;
+    let waiting = settled().filter(|shard| waits(shard));
+    let awake = settled().filter(|shard| is_race && view.can_sleep(shard) && serves(shard));
     let inventory = Inventory::counting(view, |node| view.is_alive(node.id), |shard| needed_bytes(view, shard));
     let mut planner = Planner::with(view, inventory);
     let (turn, planned) = in_turns(view, waiting.chain(awake)).find_map(|shard| {
@@ -97,7 +101,7 @@ fn needed_bytes(view: &View, shard: &Shard) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use tenure_control_model::{ClusterId, TenantKey, World, Write};
+    use tenure_control_model::{ClusterId, Replaces, ShardId, TenantKey, World, Write};
 
     use super::*;
     use crate::Options;
@@ -138,6 +142,39 @@ mod tests {
         assert_eq!(moved(&world), [(world.shards[1].id, 3)]);
         world.nodes[2].memory_bytes = 3 << 20;
         assert_eq!(moved(&world), [], "no node has room");
+    }
+
+    #[test]
+    fn a_replica_that_never_starts_keeps_no_race_from_being_resolved() {
+        let (mut world, observed) = asleep();
+        world.nodes[0].memory_bytes = 6 << 20;
+        for replica in [0, 1] {
+            world.reports[0].replicas[replica].standing = Standing::Replica;
+        }
+        let (mut shard, mut replica) = (world.shards[0].clone(), world.replicas[0].clone());
+        (shard.id, shard.name, shard.stream) = (ShardId::new(3), "0003".to_owned(), stream(3));
+        (replica.shard, replica.port) = (shard.id, 7103);
+        world.shards.push(shard);
+        world.replicas.push(replica);
+        assert_eq!(plan(&View::of(&world, &observed, &Options::default())).len(), 1);
+    }
+
+    #[test]
+    fn a_move_that_never_ends_keeps_no_other_replica_from_waking() {
+        let (mut world, observed) = asleep();
+        world.nodes[0].memory_bytes = 6 << 20;
+        let mut new = world.replicas[0].clone();
+        let (node, generation) = (new.node, world.generation);
+        (new.node, new.replaces) = (NodeId::new(3), Some(Replaces { node, generation }));
+        world.replicas.push(new);
+        world.reports[0].replicas[0].standing = Standing::Primary;
+        let moves = |world: &World| plan(&View::of(world, &observed, &Options::default())).len();
+        world.reports[0].replicas[1].standing = Standing::Replica;
+        assert_eq!(moves(&world), 0, "one that serves stays");
+        world.reports[0].replicas[1].standing = Standing::Loading;
+        let waits = refusal(Some(stream(2)), "waiting for memory");
+        world.reports[0].refusals.push(waits);
+        assert_eq!(moves(&world), 1);
     }
 
     #[test]

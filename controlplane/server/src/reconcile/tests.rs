@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use tenure_control_model::{
-    Beginning, Change, Expect, FailoverAttempt, FailoverOutcome, Node, Operation, OperationState, Origin, Snapshotter,
-    Standing, World, Write,
+    Beginning, Change, Expect, FailoverAttempt, FailoverOutcome, Node, NodePolicy, Operation, OperationState, Origin,
+    Snapshotter, Standing, World, Write,
 };
 use tenure_control_store::{SqliteStore, Store, StoreError};
 use tenure_log::{
@@ -24,6 +24,7 @@ use crate::observe::observe_once;
 use crate::observed::Observed;
 use crate::operations::create_snapshots::CreateSnapshots;
 use crate::operations::delete_cluster::DeleteCluster;
+use crate::operations::drain_node::DrainNode;
 use crate::operations::verify_log::VerifyLog;
 use crate::options::Options;
 use crate::shared::Shared;
@@ -326,6 +327,30 @@ async fn many_changes_take_few_transactions_and_a_conflict_loses_only_its_own() 
     leading.write_all(&platform.shared, changes, lease).await.unwrap();
     assert_eq!(platform.event_messages("counted").await.len(), 99);
     assert!(transactions.load(Ordering::Relaxed) <= 15);
+}
+
+#[tokio::test]
+async fn requests_that_keep_changing_the_generation_delay_a_placement_by_one_pass() {
+    let mut platform = Platform::new(false).await;
+    platform.report_survivors().await;
+    platform.pass().await;
+    let drain = serde_json::json!({
+        "node": 2, "policy_before": NodePolicy::Active, "generation": 0, "keeps_replicas": false, "parallel": 1, "shards": 2,
+    });
+    started(&platform, &serde_json::from_value::<DrainNode>(drain).unwrap()).await;
+    for is_moving in [false, true] {
+        let view = platform.shared.view(std::time::Duration::MAX).await.unwrap();
+        let request = Write::cluster(view.clusters[0].clone());
+        platform.store.apply(request.into()).await.unwrap();
+        let Reconcilers { leading, lease, .. } = &mut platform.reconcilers;
+        let pass = leading
+            .as_mut()
+            .unwrap()
+            .plan(&platform.shared, &view, Vec::new(), lease);
+        pass.await.unwrap();
+        let replicas = platform.store.world().await.unwrap().replicas;
+        assert_eq!(replicas.iter().any(|replica| replica.replaces.is_some()), is_moving);
+    }
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use tenure_control_model::{Hour, Name, Role, UsageSum};
 use tenure_control_store::UsageQuery;
 use tenure_types::WallTime;
 
-use crate::service::concurrency::acquire;
+use crate::service::rate::Caller;
 use crate::service::{Answer, ApiError, Argument, Call, Form, PAGE_SIZE, PAGE_TOKEN, Paging, Reply, Request, Scope};
 use crate::text::{time, time_of};
 
@@ -82,7 +82,11 @@ async fn list(call: &Call) -> Result<Answer, ApiError> {
         after: position(paging.after()),
         rows_max: paging.page().rows_max,
     };
-    let _summing = acquire(&call.service.summing, TURN_TIMEOUT).await?;
+    let _summing = call
+        .service
+        .summing
+        .acquire(Caller::of(&call.key), TURN_TIMEOUT)
+        .await?;
     let sums = call.store().usage(&query).await?;
     if sums.is_empty() && query.after.is_none() {
         require_names(call, &query).await?;

@@ -176,7 +176,11 @@ fn put_certificates(call: &Call, view: &View) -> Result<Decision, ApiError> {
             "only for a cluster with TLS",
         ));
     }
-    let (answer, mut after) = (Answer::ok(&requested)?, before.clone());
+    let answer = Answer::ok(&requested)?.if_large_remembered_as(|| ClientCertificates {
+        authorities_pem: String::new(),
+        ..requested.clone()
+    })?;
+    let mut after = before.clone();
     after.client_certificates = Some(requested);
     decide(view, before, after, answer)
 }

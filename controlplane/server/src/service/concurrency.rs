@@ -2,10 +2,10 @@
 //! Waiting for a permit takes a bounded time. Without one, the response says when to try again. No caller can hold all permits.
 
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use tenure_lobby::Network;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
@@ -31,25 +31,21 @@ pub(crate) async fn acquire(semaphore: &Semaphore, wait_max: Duration) -> Result
     permit.map_err(|_| ApiError::internal())
 }
 
-/// Permits for which only one request of each address waits at a time.
+/// Permits for which only one request of each address or caller waits at a time.
 #[derive(Debug)]
-pub(super) struct InTurns {
+pub(crate) struct InTurns<K> {
     permits: Semaphore,
-    turns: Mutex<HashMap<Option<Network>, Weak<Semaphore>>>,
+    turns: Mutex<HashMap<K, Weak<Semaphore>>>,
 }
 
-impl InTurns {
+impl<K: Hash + Eq> InTurns<K> {
     pub(super) fn new(permits: usize) -> Self {
         let (permits, turns) = (Semaphore::new(permits), Mutex::default());
         Self { permits, turns }
     }
 
     /// Like [`acquire`]. The turn and the permit may each take `wait_max`.
-    pub(super) async fn acquire(
-        &self,
-        from: Option<Network>,
-        wait_max: Duration,
-    ) -> Result<SemaphorePermit<'_>, ApiError> {
+    pub(crate) async fn acquire(&self, from: K, wait_max: Duration) -> Result<SemaphorePermit<'_>, ApiError> {
         let turn = {
             let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
             turns.retain(|_, turn| turn.strong_count() > 0);
@@ -149,7 +145,7 @@ mod tests {
     #[tokio::test]
     async fn many_requests_of_one_address_are_one_for_those_of_another() {
         let all = InTurns::new(1);
-        let ask = |host| Box::pin(all.acquire(Some(std::net::IpAddr::from([10, 0, 0, host]).into()), Duration::MAX));
+        let ask = |host| Box::pin(all.acquire(host, Duration::MAX));
         let held = ask(1).await;
         let mut waiting = [1, 1, 1, 2].map(ask);
         for request in &mut waiting {

@@ -12,6 +12,10 @@ use crate::view::View;
 /// Maximum number of invalid fields in a response.
 const ERRORS_MAX: usize = 20;
 
+/// Maximum length of the detail of an error, and of each name and rule of a field, in bytes.
+const DETAIL_BYTES_MAX: usize = 16 << 10;
+const FIELD_BYTES_MAX: usize = 1024;
+
 /// Defines the codes: variant, text, status, title.
 macro_rules! codes {
     ($($name:ident = $text:literal, $status:literal, $title:literal;)*) => {
@@ -234,8 +238,13 @@ impl ApiError {
         Self::new(Code::DatabaseBehind, detail)
     }
 
-    /// Returns the body of the response.
-    pub(crate) fn into_problem(self, instance: String) -> Problem {
+    /// Returns the body of the response. Its texts are shortened: they may quote a tenant, and unread errors count for nobody.
+    pub(crate) fn into_problem(mut self, instance: String) -> Problem {
+        shorten(&mut self.detail, DETAIL_BYTES_MAX);
+        for FieldError { field, rule } in &mut self.errors {
+            shorten(field, FIELD_BYTES_MAX);
+            shorten(rule, FIELD_BYTES_MAX);
+        }
         Problem {
             kind: format!("urn:tenure:problem:{}", self.code.text()),
             title: self.code.title().to_owned(),
@@ -287,4 +296,25 @@ pub(crate) fn limit_reached(limit: Limit) -> ApiError {
         Limit::PluginsOfCluster => format!("a cluster may run at most {limit}: detach one first"),
     };
     ApiError::new(Code::TooManyPlugins, detail)
+}
+
+fn shorten(text: &mut String, bytes_max: usize) {
+    // Each of these takes six bytes in JSON.
+    text.retain(|character| !character.is_control() || character == '\n');
+    if text.len() > bytes_max {
+        text.truncate(text.floor_char_boundary(bytes_max));
+        text.push('…');
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_is_short_whatever_it_quotes() {
+        let long = "€\u{1}".repeat(1 << 20);
+        let problem = ApiError::invalid_field(&long, &long).into_problem(String::new());
+        assert!(serde_json::to_string(&problem).unwrap().len() < 20 << 10);
+    }
 }

@@ -29,9 +29,11 @@ const REQUESTS_PER_CHANGE: u32 = 50;
 /// Burst of changes, in seconds of the request rate.
 const CHANGES_BURST_SECONDS: NonZeroU32 = NonZeroU32::new(10).unwrap();
 
-/// Burst of new shards, which is more than a cluster can have. After it they have the rate of changes: each takes a stream number for good,
-/// and leaves rows of usage.
+/// Burst of new shards, which is more than a cluster can have.
 const SHARDS_BURST: NonZeroU32 = NonZeroU32::new(10_000).unwrap();
+
+/// Ratio of the rate limit for changes to that for new shards. Each takes a stream number for good, and leaves 500 bytes of usage for 100 days.
+const CHANGES_PER_SHARD: u32 = 20;
 
 /// Number of keys or networks from which idle ones are removed from memory.
 const ENTRIES_MAX: usize = 10_000;
@@ -53,12 +55,13 @@ impl Limits {
         let one_a_second = Quota::per_second(NonZeroU32::MIN);
         let changes =
             NonZeroU32::new(requests_per_second / REQUESTS_PER_CHANGE).map_or(one_a_second, Quota::per_second);
+        let shards = Quota::with_period(changes.replenish_interval() * CHANGES_PER_SHARD).unwrap_or(changes);
         Self {
             changes: KeyedLimiter::new(
                 clock,
                 changes.allow_burst(per_second.saturating_mul(CHANGES_BURST_SECONDS)),
             ),
-            shards: KeyedLimiter::new(clock, changes.allow_burst(SHARDS_BURST)),
+            shards: KeyedLimiter::new(clock, shards.allow_burst(SHARDS_BURST)),
             callers: KeyedLimiter::new(clock, Quota::per_second(per_second).allow_burst(per_second)),
             logins: KeyedLimiter::new(clock, one_a_second.allow_burst(FAILED_LOGINS)),
         }
@@ -269,12 +272,12 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_creates_only_one_shard_a_second_after_its_burst() {
+    fn a_tenant_creates_only_three_shards_a_minute_after_its_burst() {
         let ((clock, limits), [red, blue]) = (limits(50), [1, 2].map(TenantKey::new));
         (0..50).for_each(|_| limits.new_shards(red, 200).unwrap());
-        assert_eq!(limits.new_shards(red, 200).unwrap_err().retry_after, Some(201));
+        assert_eq!(limits.new_shards(red, 200).unwrap_err().retry_after, Some(4001));
         limits.new_shards(blue, 200).unwrap();
-        clock.advance(Duration::from_secs(200));
+        clock.advance(Duration::from_secs(4000));
         limits.new_shards(red, 200).unwrap();
     }
 

@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::{error, info};
 
-use crate::desired::desired;
+use crate::desired::has_cluster;
 use crate::node_port::Peer;
 use crate::shared::Shared;
 
@@ -77,21 +77,22 @@ async fn send(
 
 /// Returns the plugin with this hash if it is in the desired state of the caller.
 pub(super) fn authorized_plugin(world: &World, peer: &Peer, sha256: &[u8]) -> Option<PluginId> {
-    let attachment = world
-        .attachments
-        .iter()
-        .find(|attachment| attachment.sha256 == sha256)?;
-    let mut nodes = world.nodes.iter().filter(|node| peer.is(NodeRole::Data.node(node.id)));
-    let is_named = nodes.any(|node| {
-        let mut clusters = desired(world, node.id).clusters.into_iter();
-        clusters.any(|cluster| cluster.plugins.iter().any(|plugin| plugin.sha256 == sha256))
-    });
-    is_named.then_some(attachment.plugin)
+    let node = world.nodes.iter().find(|node| peer.is(NodeRole::Data.node(node.id)))?;
+    let is_hosted = |id| {
+        world
+            .cluster(id)
+            .is_some_and(|cluster| has_cluster(world, node.id, cluster))
+    };
+    let mut attachments = world.attachments.iter();
+    let attachment = attachments.find(|attachment| attachment.sha256 == sha256 && is_hosted(attachment.cluster))?;
+    Some(attachment.plugin)
 }
 
 #[cfg(test)]
 mod tests {
-    use tenure_control_model::{Change, ClusterState, Expect, Plugin, PluginVersion, ReplicaState, Write};
+    use tenure_control_model::{
+        Attachment, Change, ClusterId, ClusterState, Expect, Plugin, PluginVersion, ReplicaState, Write,
+    };
     use tenure_control_store::{SqliteStore, Store};
     use tenure_log::{ManualClock, MemoryLog, MemoryOptions};
     use tenure_types::NodeId;
@@ -127,6 +128,18 @@ mod tests {
         assert!(!is_authorized(&world, &peer(2), [1; 32]), "it hosts it no longer");
         world.clusters[SHOP].state = ClusterState::Deleting;
         assert!(!is_authorized(&world, &peer(1), [1; 32]));
+    }
+
+    #[test]
+    fn a_node_gets_the_copy_of_a_cluster_that_it_hosts() {
+        let mut world = world();
+        world.attachments.push(Attachment {
+            cluster: ClusterId::new(0),
+            plugin: PluginId::new(9),
+            ..attachment("ratelimit", 1)
+        });
+        world.attachments.push(attachment("ratelimit", 1));
+        assert_eq!(authorized_plugin(&world, &peer(1), &[1; 32]), Some(PluginId::new(1)));
     }
 
     async fn stored_module(module: &[u8]) -> (Shared, PluginId, tempfile::TempDir) {

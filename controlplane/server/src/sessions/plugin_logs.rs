@@ -1,16 +1,69 @@
 //! Lines of plugins that data nodes report. A node can add only to the logs of clusters that it hosts.
+//! All nodes together get a fixed share of the time of the database, in which failovers may have to wait.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tenure_control_model::{Change, ClusterId, LineId, PluginLogLine, World, Write};
 use tenure_types::{NodeId, WallTime};
 use tenure_wire::control_v1 as wire;
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::{Instant, sleep_until, timeout};
+use tonic::Status;
 
 use crate::convert::truncated;
 use crate::view::new_id;
 
 /// Maximum number of lines in a report. Further ones are dropped.
 const LINES_MAX: usize = 200;
+
+/// Ratio of the pause after a report to the time that it took. So logs get a fifth of the time.
+const PAUSE_FACTOR: u32 = 4;
+/// Maximum pause for one report, so that a stall of the database doesn't stop all logs for long.
+const PAUSE_MAX: Duration = Duration::from_secs(8);
+/// Sum of pauses that may be put off. So reports that take a second together don't pause.
+const BURST: Duration = Duration::from_secs(5);
+/// Timeout for a turn, after which the lines are dropped. A node waits 5 s for its answer.
+const TURN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Budget of time for the reports of all nodes, which take turns in the order of their arrival. Holds the end of all pauses.
+#[derive(Debug)]
+pub(crate) struct LogBudget(Mutex<Instant>);
+
+impl Default for LogBudget {
+    fn default() -> Self {
+        Self(Mutex::new(Instant::now()))
+    }
+}
+
+impl LogBudget {
+    /// Waits until a report may be stored.
+    pub(super) async fn turn(&self) -> Result<Turn<'_>, Status> {
+        let waiting = async {
+            let paused_until = self.0.lock().await;
+            if *paused_until > Instant::now() + BURST {
+                sleep_until(*paused_until - BURST).await;
+            }
+            let began = Instant::now();
+            Turn { paused_until, began }
+        };
+        let turn = timeout(TURN_TIMEOUT, waiting).await;
+        turn.map_err(|_| Status::resource_exhausted("plugins print too much: these lines are dropped"))
+    }
+}
+
+/// Permit to store one report. Its time is charged when it is dropped, so also if the node cancels the call.
+pub(super) struct Turn<'a> {
+    paused_until: MutexGuard<'a, Instant>,
+    began: Instant,
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let used = self.began.elapsed();
+        *self.paused_until = self.began.max(*self.paused_until) + used + (used * PAUSE_FACTOR).min(PAUSE_MAX);
+    }
+}
 
 /// Returns the change that stores the valid lines of a report.
 pub(super) fn change(world: &World, report: wire::PluginLogs) -> Change {
@@ -52,8 +105,23 @@ fn checked(node: NodeId, line: wire::PluginLogLine) -> Option<PluginLogLine> {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
     use crate::testing::{SHOP, world};
+
+    #[tokio::test(start_paused = true)]
+    async fn the_reports_of_all_nodes_pause_once_they_have_used_up_a_burst() {
+        let budget = LogBudget::default();
+        // Each takes 500 ms, and adds a pause of 2 s.
+        for _ in 0..3 {
+            let _turn = budget.turn().now_or_never().unwrap().unwrap();
+            assert!(budget.turn().now_or_never().is_none(), "one at a time");
+            tokio::time::advance(Duration::from_millis(500)).await;
+        }
+        assert!(budget.turn().now_or_never().is_none());
+        assert!(budget.turn().await.is_ok());
+    }
 
     #[test]
     fn a_node_adds_only_valid_lines_and_only_to_clusters_that_it_hosts() {

@@ -1,11 +1,13 @@
 //! Rules for `forget`.
 
 use tenure_control_model::{
-    ApiKey, AuditRow, Change, Event, Expect, FailoverAttempt, OperationState, Remembered, Snapshotter, Write,
+    ApiKey, ApiKeyId, AuditRow, Change, Event, Expect, FailoverAttempt, OperationState, Remembered, Snapshotter, Write,
 };
 
 use super::UnderTest;
 use super::sample::*;
+use crate::Page;
+use crate::history::ROWS_MAX;
 
 /// A call deletes the oldest rows up to a limit, so it does not block other callers for long.
 pub async fn forget_deletes_a_limited_number_of_rows(under_test: &mut impl UnderTest) {
@@ -91,4 +93,47 @@ pub async fn forget_deletes_only_old_and_finished_rows(under_test: &mut impl Und
     let by = remembered(1).by;
     assert_eq!(store.remembered(by, "key 1").await.unwrap(), None);
     assert!(store.remembered(by, "key 2").await.unwrap().is_some());
+}
+
+/// The bound needs no call of `forget`.
+pub async fn a_tenant_keeps_a_bounded_history_and_no_key_pushes_out_the_audit_rows_of_another(
+    under_test: &mut impl UnderTest,
+) {
+    let (store, other_key) = (under_test.store(), ApiKeyId::new(2));
+    let response = |number| Remembered {
+        body: "x".repeat(12 << 20),
+        expires_at: at(number),
+        ..remembered(number)
+    };
+    let mut writes = vec![
+        Write::PutTenant(tenant(1), Expect::Absent),
+        Write::PutApiKey(api_key(1), Expect::Absent),
+        Write::PutAudit(AuditRow {
+            key: other_key,
+            ..audit_row(1)
+        }),
+    ];
+    writes.extend((1..=3).map(|number| Write::Remember(response(number))));
+    writes.extend((2..=u64::from(ROWS_MAX) + 2).map(|number| Write::PutAudit(audit_row(number))));
+    apply(&store, Change { writes }).await;
+    let failovers = (1..=512).map(|number| Write::PutFailover(failover(number)));
+    let writes = failovers.chain((1..=512).map(|number| Write::AddEvent(event(number))));
+    apply(
+        &store,
+        Change {
+            writes: writes.collect(),
+        },
+    )
+    .await;
+
+    let below_five = Page {
+        after: Some(audit_row(5).id.to_string()),
+        ..all()
+    };
+    let oldest = store.audit_log(None, &below_five).await.unwrap();
+    assert_eq!(Vec::from_iter(oldest.iter().map(|row| row.id.get())), [4, 1]);
+    for (number, is_kept) in [(1, false), (2, true), (3, true)] {
+        let Remembered { by, key, .. } = remembered(number);
+        assert_eq!(store.remembered(by, &key).await.unwrap().is_some(), is_kept);
+    }
 }

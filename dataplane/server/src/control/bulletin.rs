@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use futures::StreamExt;
 use prost::Message;
@@ -23,7 +23,7 @@ use crate::layout::{ClusterName, Scope};
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Users of clusters, each with its generation.
-type NewerUsers = BTreeMap<ClusterName, (u64, ClusterUsers)>;
+pub(super) type NewerUsers = BTreeMap<ClusterName, (u64, ClusterUsers)>;
 
 /// Progress of reading the bulletin. Outlives a failure.
 #[derive(Default)]
@@ -54,6 +54,7 @@ impl Received {
     pub(super) fn accept_users(&self, users: NewerUsers) -> Result<Acceptance, DesiredFileError> {
         let mut store = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.wanted.borrow().clone().unwrap_or_default();
+        self.noted(&before).extend(users.clone());
         let changed = |(name, (generation, new)): (ClusterName, (u64, ClusterUsers))| {
             let known = changes::cluster(&before, &name).filter(|known| known.seed == new.seed)?;
             let differs = (&known.users, &known.client_certificates) != (&new.users, &new.client_certificates);
@@ -81,6 +82,45 @@ impl Received {
         drop(before);
         self.patch(change);
         stored.map(|()| Acceptance::Newer)
+    }
+
+    /// Gives the clusters of a state or a change the users from the bulletin that are newer than it. Returns whether there are any.
+    pub(super) fn keep_newer_users(&self, new: &mut Desired) -> bool {
+        let before = self.wanted.borrow().clone().unwrap_or_default();
+        let noted = self.noted(&before);
+        for cluster in &mut new.clusters {
+            let (tenant, name) = (TenantId::new(cluster.tenant), cluster.name.clone());
+            let name = ClusterName { tenant, name };
+            // 1. Those that are stored, which may be from before a restart.
+            if let Some(known) = changes::cluster(&before, &name)
+                && known.seed == cluster.seed
+                && known.users_generation > new.generation
+            {
+                cluster.users.clone_from(&known.users);
+                cluster.client_certificates.clone_from(&known.client_certificates);
+                cluster.users_generation = known.users_generation;
+            }
+            // 2. Those that were not stored: the cluster was not here, or the node had missed both a password and its removal.
+            if let Some((generation, newer)) = noted.get(&name)
+                && newer.seed == cluster.seed
+                && *generation > new.generation.max(cluster.users_generation)
+                && (&newer.users, &newer.client_certificates) != (&cluster.users, &cluster.client_certificates)
+            {
+                cluster.users.clone_from(&newer.users);
+                cluster.client_certificates.clone_from(&newer.client_certificates);
+                cluster.users_generation = *generation;
+            }
+        }
+        new.clusters
+            .iter()
+            .any(|cluster| cluster.users_generation > new.generation)
+    }
+
+    /// Returns the users from the bulletin, after dropping those that are no newer than the stored state.
+    fn noted(&self, stored: &Desired) -> MutexGuard<'_, NewerUsers> {
+        let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
+        noted.retain(|_, (generation, _)| *generation > stored.generation);
+        noted
     }
 }
 
@@ -134,6 +174,7 @@ mod tests {
                 stored: file.into(),
                 unapplied: Default::default(),
                 user_changes: Default::default(),
+                noted: Default::default(),
                 refused: Default::default(),
             }
         };
@@ -142,6 +183,7 @@ mod tests {
             clusters: vec![Cluster::default()],
             gateway: None,
             is_fixed: false,
+            awaited: Vec::new(),
         };
         let note = |received: &Received, generation, seed, users: &str| {
             let name = ClusterName {
@@ -166,14 +208,33 @@ mod tests {
 
         let received = start();
         assert_eq!(received.accept(state(8)).unwrap(), Acceptance::OutOfStep);
-        let change = DesiredChange {
-            after: 5,
-            desired: Some(state(9)),
+        assert_eq!(
+            received.stored.lock().unwrap().generation(),
+            8,
+            "all else is taken from an older state"
+        );
+        let change = |after, new| DesiredChange {
+            after,
+            desired: Some(new),
             ..DesiredChange::default()
         };
-        assert_eq!(received.accept_change(change).unwrap(), Acceptance::OutOfStep);
+        assert_eq!(
+            received.accept_change(change(8, state(9))).unwrap(),
+            Acceptance::OutOfStep
+        );
         assert_eq!(users(&received), "new");
         received.accept(state(9)).unwrap();
+        assert_eq!(users(&received), "");
+
+        // A password of generation 10 was removed in 11, and the node reads that first.
+        note(&received, 11, 0, "");
+        let mut late = state(10);
+        late.clusters[0].users = "removed".to_owned();
+        assert_eq!(
+            received.accept_change(change(9, late.clone())).unwrap(),
+            Acceptance::OutOfStep
+        );
+        assert_eq!(received.accept(late).unwrap(), Acceptance::OutOfStep);
         assert_eq!(users(&received), "");
     }
 }

@@ -1,5 +1,5 @@
 //! Changes of a desired state, and its parts.
-//! Guarantees that a state is the same whether it has arrived whole or as changes: clusters and routes are kept sorted.
+//! Guarantees that a state is the same whether it has arrived whole or as changes: its lists are kept sorted.
 
 use tenure_types::{StreamId, TenantId};
 use tenure_wire::control_v1::{Cluster, Desired, DesiredChange, Gateway};
@@ -9,6 +9,7 @@ use crate::layout::{ClusterName, Scope};
 /// Returns a state in the order that the other functions need.
 pub(super) fn sorted(mut desired: Desired) -> Desired {
     desired.clusters.sort_by(|one, other| key(one).cmp(&key(other)));
+    desired.awaited.sort_by_key(|awaited| awaited.stream);
     if let Some(gateway) = &mut desired.gateway {
         gateway.routes.sort_by_key(|route| route.stream);
     }
@@ -38,6 +39,10 @@ pub(super) fn patch(desired: &mut Desired, change: DesiredChange) -> Scope {
     for cluster in new.clusters {
         let at = position(clusters, key(&cluster));
         put(clusters, at, Some(cluster));
+    }
+    for awaited in new.awaited {
+        let at = desired.awaited.binary_search_by_key(&awaited.stream, |old| old.stream);
+        put(&mut desired.awaited, at, (awaited.bytes > 0).then_some(awaited));
     }
     let routes = desired.gateway.take().unwrap_or_default().routes;
     let added = std::mem::replace(&mut gateway.routes, routes).into_iter();
@@ -83,6 +88,7 @@ pub(super) fn part(desired: &Desired, scope: &Scope) -> Desired {
         ),
         gateway: desired.gateway.as_ref().map(gateway),
         is_fixed: desired.is_fixed,
+        awaited: desired.awaited.clone(),
     }
 }
 

@@ -418,6 +418,7 @@ mod tests {
             clusters: vec![wire],
             gateway: None,
             is_fixed: false,
+            awaited: Vec::new(),
         });
         assert_eq!(refused, []);
         let replica = |node, port| ReplicaLayout {
@@ -533,6 +534,7 @@ mod tests {
                 clusters: vec![bad, good],
                 gateway: None,
                 is_fixed: false,
+                awaited: Vec::new(),
             });
             assert_eq!(converted.layout.clusters.len(), 1, "{reason}");
             let [refused] = &converted.refused[..] else {
@@ -588,6 +590,7 @@ mod tests {
                 generation: 1,
                 clusters: vec![valid_cluster()],
                 is_fixed: false,
+                awaited: Vec::new(),
                 gateway: Some(wire::Gateway {
                     host: String::new(),
                     shared_port: 7600,
@@ -621,6 +624,7 @@ mod tests {
             clusters: vec![valid_cluster(), valid_cluster()],
             gateway: None,
             is_fixed: false,
+            awaited: Vec::new(),
         });
         assert_eq!((converted.layout.clusters.len(), converted.refused.len()), (1, 1));
         assert_eq!(converted.refused[0].reason, "there are two clusters c");

@@ -283,6 +283,7 @@ mod tests {
             clusters: vec![valid_cluster()],
             gateway: None,
             is_fixed: false,
+            awaited: Vec::new(),
         })
     }
 
@@ -316,6 +317,7 @@ mod tests {
             clusters: Vec::new(),
             gateway: None,
             is_fixed: false,
+            awaited: Vec::new(),
         };
         let bytes = encode("0.1.0", &desired);
         assert_eq!(

@@ -1,6 +1,6 @@
 //! Files of the plugin modules of this node. Never parses a module: its tenant compiles it.
 //! Guarantees that a module that is read has the requested SHA-256, wherever it came from. A file is either complete, or reported as
-//! damaged, removed and fetched again. Modules that no cluster needs any more are removed.
+//! damaged, removed and fetched again. Modules that no cluster needs any more are removed. Modules never fill the disk.
 //! Functions that block on disk I/O say so.
 //!
 //! ```text
@@ -17,10 +17,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sha2::{Digest, Sha256};
 use tenure_plugin_abi::MODULE_BYTES_MAX;
+use tenure_types::TenantId;
 use tracing::{error, warn};
 
 use super::desired_file::{DesiredFileError, io_error, write};
 use crate::plugins::ModuleReader;
+
+/// Maximum size of the previous versions that are kept for a tenant. As much as it can push, but it may have deleted these.
+const PREVIOUS_BYTES_MAX: u64 = 64 << 20;
+
+/// Disk space that modules leave free. The desired state of 10,000 clusters needs about 60 MiB while it is replaced.
+const FREE_BYTES_MIN: u64 = 128 << 20;
 
 /// SHA-256 of a module, which identifies it.
 pub(super) type ModuleId = [u8; 32];
@@ -35,6 +42,8 @@ pub struct Modules(Arc<Store>);
 #[derive(Debug)]
 struct Store {
     folder: PathBuf,
+    /// Disk space that modules leave free.
+    free_bytes_min: u64,
     /// State of each needed module that was looked up on disk.
     files: Mutex<BTreeMap<ModuleId, Result<(), ModuleError>>>,
 }
@@ -57,6 +66,7 @@ impl Modules {
         made.map_err(io_error("create the folder", folder))?;
         Ok(Self(Arc::new(Store {
             folder: folder.to_owned(),
+            free_bytes_min: FREE_BYTES_MIN,
             files: Mutex::default(),
         })))
     }
@@ -100,13 +110,30 @@ impl Modules {
         stored.unwrap_or_else(|panicked| Err(io_error("write into", &self.0.folder)(io::Error::other(panicked))))
     }
 
-    /// Removes all modules that aren't needed, also from disk.
-    pub(super) async fn remove_unused(&self, needed: Needed) {
+    /// Removes all modules that aren't needed, also from disk. Keeps `running` ones up to a limit for each tenant, and returns the rest.
+    pub(super) async fn remove_unused(
+        &self,
+        mut needed: Needed,
+        running: BTreeSet<(TenantId, ModuleId)>,
+    ) -> BTreeSet<ModuleId> {
         let store = Arc::clone(&self.0);
-        let removed = tokio::task::spawn_blocking(move || store.remove_unused(&needed)).await;
-        if let Err(panicked) = removed {
+        let removing = move || {
+            let previous = Vec::from_iter(running.into_iter().filter(|(_, id)| !needed.contains(id)));
+            let mut totals = BTreeMap::<TenantId, u64>::new();
+            for (tenant, id) in &previous {
+                let total = totals.entry(*tenant).or_default();
+                *total += fs::metadata(store.path(*id, "wasm")).map_or(0, |file| file.len());
+                if *total <= PREVIOUS_BYTES_MAX {
+                    needed.insert(*id);
+                }
+            }
+            store.remove_unused(&needed);
+            BTreeSet::from_iter(previous.into_iter().map(|(_, id)| id).filter(|id| !needed.contains(id)))
+        };
+        tokio::task::spawn_blocking(removing).await.unwrap_or_else(|panicked| {
             error!(error = %panicked, "removing unused modules of plugins panicked");
-        }
+            BTreeSet::new()
+        })
     }
 }
 
@@ -136,6 +163,19 @@ impl Store {
     /// Writes a module. Blocks on disk I/O.
     fn write(&self, id: ModuleId, bytes: &[u8]) -> Result<(), DesiredFileError> {
         let (new, path) = (self.path(id, "new"), self.path(id, "wasm"));
+        // Some file systems have no size.
+        let disk = rustix::fs::statvfs(&self.folder).ok().filter(|disk| disk.f_blocks > 0);
+        let free_bytes = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        if free_bytes.saturating_sub(bytes.len() as u64) < self.free_bytes_min {
+            let reason = format!(
+                "the last {} bytes of the disk are for the desired state",
+                self.free_bytes_min
+            );
+            return Err(io_error("write", &new)(io::Error::new(
+                io::ErrorKind::StorageFull,
+                reason,
+            )));
+        }
         // 1. Write and sync a new file. 2. Rename it. 3. Sync the folder.
         // A crash before 3 leaves either a complete file or none, and then the module is fetched again.
         write(&new, bytes).map_err(io_error("write", &new))?;
@@ -182,4 +222,40 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
     file.take(MODULE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     Ok(Some(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn previous_versions_stay_only_up_to_a_limit_for_each_tenant() {
+        let folder = tempfile::tempdir().unwrap();
+        let modules = Modules::open(folder.path()).unwrap();
+        let path = |number: u8| modules.0.path([number; 32], "wasm");
+        // The first is still attached, so it doesn't count. The last is of another tenant.
+        let running = [(1, 1), (1, 2), (1, 3), (1, 4), (2, 5)].map(|(tenant, number)| {
+            let file = File::create(path(number)).unwrap();
+            file.set_len(PREVIOUS_BYTES_MAX / 2).unwrap();
+            (TenantId::new(tenant), [number; 32])
+        });
+        let removed = modules.remove_unused([[1; 32]].into(), running.into()).await;
+        assert_eq!(removed, BTreeSet::from([[4; 32]]));
+        assert_eq!(
+            [1, 2, 3, 4, 5].map(|number| path(number).exists()),
+            [true, true, true, false, true]
+        );
+    }
+
+    #[test]
+    fn a_module_does_not_take_the_space_of_the_desired_state() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store {
+            folder: folder.path().to_owned(),
+            free_bytes_min: u64::MAX,
+            files: Mutex::default(),
+        };
+        assert!(store.write(id_of(b"module"), b"module").is_err());
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+    }
 }

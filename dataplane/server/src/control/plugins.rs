@@ -64,12 +64,20 @@ impl Control {
         missing
     }
 
-    /// Removes the modules that aren't `needed`, except for previous versions that still run: a wake compiles them again.
-    pub(super) async fn remove_modules(&self, node: &DataNode, mut needed: Needed) {
+    /// Removes the modules that aren't `needed`. Previous versions that still run stay within a limit: a wake compiles them again.
+    pub(super) async fn remove_modules(&self, node: &DataNode, needed: Needed) {
         self.fetch_errors().retain(|id, _| needed.contains(id));
         if let Some(modules) = &self.modules {
-            needed.extend(node.attached_plugins().iter().map(|plugin| plugin.layout.sha256));
-            modules.remove_unused(needed).await;
+            let plugins = node.attached_plugins();
+            let running = BTreeSet::from_iter(
+                plugins
+                    .iter()
+                    .map(|plugin| (plugin.cluster.tenant, plugin.layout.sha256)),
+            );
+            let removed = modules.remove_unused(needed, running).await;
+            for plugin in plugins.iter().filter(|plugin| removed.contains(&plugin.layout.sha256)) {
+                plugin.forget_module();
+            }
         }
     }
 

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
@@ -69,6 +70,9 @@ pub(super) enum Ended {
     /// The same, because of users from the bulletin.
     #[error("the log has newer users than the control plane has sent")]
     NewerUsers,
+    /// The same, but the session has brought a newer state. The next one begins at once, so that the node doesn't count as silent again.
+    #[error("the log has newer users than the new state from the control plane")]
+    Overtaken,
 }
 
 impl Control {
@@ -101,9 +105,12 @@ impl Control {
             }
         };
         let mut wanted = self.received.wanted.subscribe();
-        let known = users_generation(&wanted.borrow());
+        let (known, began_with) = (users_generation(&wanted.borrow()), self.generation());
+        // Constant changes of users would otherwise end every session before its whole state has arrived.
+        self.awaits_state.store(known > 0, Ordering::Relaxed);
+        let awaits_state = || self.awaits_state.load(Ordering::Relaxed);
         let ended = tokio::select! {
-            _ = wanted.wait_for(|wanted| users_generation(wanted) > known) => Ended::NewerUsers,
+            _ = wanted.wait_for(|wanted| !awaits_state() && users_generation(wanted) > known) => Ended::NewerUsers,
             ended = receiving => ended,
             () = self.send_reports(node, &ups) => Ended::ByControlPlane,
         };
@@ -112,7 +119,16 @@ impl Control {
         node.tenants.services.user_changes.connect(None);
         (node.tenants).change_platform(|platform| (platform.engines, platform.silent) = (None, BTreeSet::new()));
         node.tenants.set_loads_elsewhere([]);
-        ended
+        if self.is_overtaken(began_with) {
+            Ended::Overtaken
+        } else {
+            ended
+        }
+    }
+
+    /// Whether the node has a state after this generation, and users from the bulletin that are newer still.
+    fn is_overtaken(&self, generation: u64) -> bool {
+        self.generation() > generation && users_generation(&self.received.wanted.borrow()) > 0
     }
 
     /// Sends reports to the control plane until the session ends.
@@ -120,7 +136,8 @@ impl Control {
         let (mut wanted, mut applied) = (self.received.wanted.subscribe(), self.applied.subscribe());
         let mut refused = self.received.refused.subscribe();
         let needs_whole = refused.borrow().is_some() || users_generation(&wanted.borrow()) > 0;
-        let generation = if needs_whole { 0 } else { self.generation() };
+        let began_with = self.generation();
+        let generation = if needs_whole { 0 } else { began_with };
         let (hello, mut is_partial) = (
             self.introduction
                 .hello(node.tenants.process.settings.engine_version, generation),
@@ -137,7 +154,8 @@ impl Control {
             refused.mark_unchanged();
             let report = self.report(node, is_partial);
             let pause = pause_after(&report);
-            if ups.send(up(up::Message::Report(report))).await.is_err() {
+            // The control plane would take the generation as proof that the node has the users which this session has sent.
+            if self.is_overtaken(began_with) || ups.send(up(up::Message::Report(report))).await.is_err() {
                 return;
             }
             is_partial = true;
@@ -171,6 +189,9 @@ impl Control {
                     };
                 }
             };
+            if matches!(message, Some(down::Message::Desired(_) | down::Message::Recall(_))) {
+                self.awaits_state.store(false, Ordering::Relaxed);
+            }
             match message {
                 Some(down::Message::Desired(desired)) => match self.accept(desired).await {
                     Ok(Acceptance::OutOfStep) => return Ended::NewerUsers,
@@ -272,7 +293,7 @@ where
         sleep_until(*due).await;
         let begun_at = Instant::now();
         let ended = hold(channel.clone()).await;
-        if begun_at.elapsed() >= STABLE_AFTER {
+        if begun_at.elapsed() >= STABLE_AFTER || matches!(ended, Ended::Overtaken) {
             *pause = RECONNECT_AFTER_MIN;
         }
         (*due, *pause) = (Instant::now() + *pause, (*pause * 2).min(RECONNECT_AFTER_MAX));

@@ -104,6 +104,7 @@ fn desired(generation: u64, clusters: impl Into<Vec<wire::Cluster>>) -> Desired 
         clusters: clusters.into(),
         gateway: None,
         is_fixed: false,
+        awaited: Vec::new(),
     }
 }
 

@@ -13,7 +13,7 @@ use socket2::SockRef;
 use tenure_lobby::Closer;
 use tenure_preface::Hello;
 use tenure_tenant::forwarded::{ACCEPTED, Forwarded, Purpose};
-use tenure_types::{NodeId, StreamId};
+use tenure_types::{NodeId, StreamId, TenantId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -252,6 +252,10 @@ impl Arrived {
 }
 
 impl Connected {
+    pub(super) fn tenant(&self) -> TenantId {
+        self.destination.tenant
+    }
+
     /// Forwards until the client or the primary ends the connection, until the log names another primary, or until a
     /// replica that sleeps or has a reader is lost.
     #[expect(

@@ -51,6 +51,10 @@ struct Pipe {
     /// Number of bytes that the receiver has taken.
     passed: u64,
     phase: Phase,
+    /// Whether a read has failed.
+    has_lost_sender: bool,
+    /// Whether a write has failed.
+    has_lost_receiver: bool,
 }
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -64,9 +68,19 @@ enum Phase {
 }
 
 impl Pipes<TcpStream> {
-    /// Returns the local address of the connection to the primary, if this side is the first to close it.
-    pub(super) fn closes_first_from(&self) -> Option<IpAddr> {
-        let local = (!self.is_ended_by_primary).then(|| self.primary.local_addr());
+    /// Prepares the close of the socket to the primary. Returns its local address if that stays in TIME-WAIT: this side has ended the connection
+    /// first, and the primary has followed without a reset. One that the primary hasn't ended yet is reset.
+    pub(super) fn waits_at(&self) -> Option<IpAddr> {
+        if self.is_ended_by_primary && !self.replies.has_lost_receiver {
+            return None;
+        }
+        // The kernel forgets the peer when both sides have ended.
+        if self.primary.peer_addr().is_ok() {
+            let _ = self.primary.set_zero_linger();
+            return None;
+        }
+        let is_reset = self.replies.has_lost_sender || !matches!(self.primary.take_error(), Ok(None));
+        let local = (!is_reset && !self.requests.has_lost_receiver).then(|| self.primary.local_addr());
         Some(local?.ok()?.ip())
     }
 
@@ -185,8 +199,8 @@ impl Pipe {
             } else {
                 let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
                 let mut read = ReadBuf::uninit(&mut space);
-                let has_failed = ready!(Pin::new(&mut *from).poll_read(cx, &mut read)).is_err();
-                if has_failed || read.filled().is_empty() {
+                self.has_lost_sender = ready!(Pin::new(&mut *from).poll_read(cx, &mut read)).is_err();
+                if self.has_lost_sender || read.filled().is_empty() {
                     self.phase = Phase::Ending;
                 } else if !self.write(cx, to, read.filled()) {
                     return Poll::Pending;
@@ -205,7 +219,7 @@ impl Pipe {
                     bytes = bytes.get(taken..).unwrap_or_default();
                 }
                 Poll::Ready(Ok(_) | Err(_)) => {
-                    self.phase = Phase::Ended;
+                    (self.phase, self.has_lost_receiver) = (Phase::Ended, true);
                     return true;
                 }
                 Poll::Pending => {

@@ -33,8 +33,8 @@ pub(super) enum Reached {
 #[derive(Debug)]
 pub(super) struct Route {
     way: Way,
-    /// `None` for a client that only gets a refusal.
-    watched: Option<Watched>,
+    /// `None` for a client that only gets a refusal from another node.
+    watched: Option<Arc<Watched>>,
 }
 
 #[derive(Debug)]
@@ -49,14 +49,14 @@ impl Drop for Route {
         match &mut self.way {
             Way::Copied(pipes, closer, port) => {
                 closer.close(&pipes.client);
-                if let Some(local) = pipes.closes_first_from() {
+                if let Some(local) = pipes.waits_at() {
                     port.wait(local);
                 }
             }
             // A replica that has ended the connection lets the socket linger.
             Way::Direct(is_open) => {
                 if !is_open.is_terminated() && is_open.now_or_never().is_none() {
-                    self.watched.iter().for_each(Watched::shut_down);
+                    self.watched.iter().for_each(|watched| watched.shut_down());
                 }
             }
         }
@@ -72,18 +72,18 @@ impl Route {
         closer: Closer,
         counted: Option<(&Arc<Sockets>, Share)>,
     ) -> io::Result<Self> {
-        let watched = counted.map(|(all, mut files)| match &reached {
-            Reached::Remote(primary, _) => all.watch(files, &[client.as_fd(), primary.as_fd()]),
-            Reached::Local(_) => all.watch(files.split(1), &[client.as_fd()]),
-        });
-        let watched = watched.transpose()?;
-        let way = match reached {
-            Reached::Remote(primary, port) => Way::Copied(Pipes::new(client, primary), closer, port),
+        let (way, watched) = match reached {
+            Reached::Remote(primary, port) => {
+                let watched = counted.map(|(all, files)| all.watch(files, &[client.as_fd(), primary.as_fd()]));
+                let watched = watched.transpose()?.map(Arc::new);
+                (Way::Copied(Pipes::new(client, primary), closer, port), watched)
+            }
             Reached::Local(replica) => {
                 let (stream, (sender, is_open)) = (client.into_std()?, reply());
+                let file = counted.map(|(_, mut files)| files.split(1));
                 // If the replica has stopped meanwhile, the connection ends at once.
-                replica.hand(Replayed { received, stream }, Seat::default(), Some(sender));
-                Way::Direct(is_open.fuse())
+                let watched = replica.hand(Replayed { received, stream }, file, Seat::default(), Some(sender))?;
+                (Way::Direct(is_open.fuse()), Some(watched))
             }
         };
         Ok(Self { way, watched })

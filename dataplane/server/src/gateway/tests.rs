@@ -282,6 +282,15 @@ async fn a_tenant_leaves_local_ports_for_others_also_by_the_connections_that_it_
         client.expect_end().await;
         closed(&world, 0).await;
     }
+    for _ in 0..40 {
+        let (client, mut primary, purpose) = connect(&world).await;
+        assert_eq!(purpose, Purpose::Primary, "and if it answers the end with a reset");
+        drop(client);
+        primary.expect_end().await;
+        primary.0.set_zero_linger().unwrap();
+        drop(primary);
+        closed(&world, 0).await;
+    }
     let mut open = Vec::new();
     for _ in 0..9 {
         let (client, mut primary, _) = connect(&world).await;

@@ -4,13 +4,12 @@
 
 use std::io;
 use std::net::{self, SocketAddr};
-use std::os::fd::AsFd;
 use std::sync::{Arc, Weak};
 
 use socket2::SockRef;
 use tenure_lobby::{Lobby, Replayed, Seat};
 use tenure_tenant::forwarded::{ACCEPTED, Forwarded, Header, Purpose, read_header};
-use tenure_tenant::messages::{Offer, Platform, reply};
+use tenure_tenant::messages::{Offer, Platform};
 use tenure_tenant::sockets::{BACKLOG, HANDSHAKE_TIMEOUT, HEADER_TIMEOUT, pause_after, prepared};
 use tenure_types::StreamId;
 use tokio::io::AsyncWriteExt;
@@ -99,24 +98,15 @@ impl Router {
     async fn pass_on(self: Arc<Self>, mut socket: TcpStream, addresses: Forwarded, seat: Seat) -> Option<()> {
         let finding = timeout(HANDSHAKE_TIMEOUT, self.find(&mut socket, addresses, &seat));
         let (replica, received, file) = seat.unless_evicted(finding).await?.ok()??;
-        let watched = file
-            .map(|file| self.sockets.watch(file, &[socket.as_fd()]))
-            .transpose()
-            .ok()?;
-        let (stream, (sender, is_open)) = (socket.into_std().ok()?, reply());
-        replica.hand(Replayed { received, stream }, seat, watched.is_some().then_some(sender));
-        // This task is large.
-        tokio::spawn(async move {
-            // An orderly end would wait behind the replies that a stranger doesn't take, so the forwarding node would never see it.
-            if let (Some(()), Some(watched)) = (is_open.await, watched) {
-                watched.reset_on_close();
-            }
-        });
-        Some(())
+        let stream = socket.into_std().ok()?;
+        replica
+            .hand(Replayed { received, stream }, file, seat, None)
+            .ok()
+            .map(drop)
     }
 
     /// Returns the replica that the port or the first bytes name, once it has accepted the client, the bytes that it has to read again,
-    /// and a file of its tenant. Heartbeats need none, and a client without one gets only an error.
+    /// and a file of its tenant. Heartbeats get none here, and a client without one gets only an error.
     async fn find(
         &self,
         socket: &mut TcpStream,

@@ -1,5 +1,6 @@
 //! Processes that compile scripts. The node starts them, each for one tenant, and never reads what they exchange with it.
-//! Guarantees that a compiler ends with its tenant, and that large ones together get only half of the memory that the tenants leave unused.
+//! Guarantees that a compiler counts for its tenant and ends with it, and that large ones together get only half of the memory that the
+//! tenants leave unused.
 
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
@@ -10,6 +11,7 @@ use tenure_scripts::{LARGE_BYTES, USUAL_BYTES};
 use tenure_tenant::messages::{Compilation, Reply, StartedCompiler, reply};
 
 use super::inbox::{Inbox, lock};
+use super::unread;
 use crate::process::Program;
 
 /// Compilers of all tenants.
@@ -71,16 +73,19 @@ impl Inbox {
         let launching = async {
             let (socket, of_child) = UnixStream::pair()?;
             std::io::Result::Ok((
+                socket.try_clone()?,
                 socket,
                 self.process
                     .launch(Program::Compiler { memory_bytes }, self.tenant, of_child)
                     .await?,
             ))
         };
-        let (socket, child) = match launching.await {
+        let (kept, socket, child) = match launching.await {
             Ok(launched) => launched,
             Err(error) => return started.send(Err(error.to_string())),
         };
+        lock(&self.compilers).retain(|compiler| compiler.strong_count() > 0);
+        lock(&self.compilers).push(Arc::downgrade(&child));
         self.services.compilers.starts.fetch_add(1, Ordering::Relaxed);
         let (end, asked) = reply();
         started.send(Ok(StartedCompiler {
@@ -89,7 +94,9 @@ impl Inbox {
             end,
         }));
         let asked = asked.await;
-        if let (Ok(status), Some(asked)) = (self.process.end(child).await, asked) {
+        let ended = self.process.end(child).await;
+        unread::discard(kept);
+        if let (Ok(status), Some(asked)) = (ended, asked) {
             asked.send(status.into_raw());
         }
     }

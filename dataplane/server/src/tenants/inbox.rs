@@ -23,7 +23,7 @@ use super::access::Keys;
 use super::compilers::Compilers;
 use super::strangers::Strangers;
 use super::supervisor::{End, Failure};
-use super::{Undelivered, log_calls};
+use super::{Undelivered, log_calls, unread};
 use crate::layout::{ClusterLayout, ClusterName};
 use crate::plugins::Attached;
 use crate::process::{Bounds, Child, Memory, Process, Usage};
@@ -53,6 +53,9 @@ const SPARE_TAILS_MAX: usize = 16;
 
 /// Maximum number of batches that are on their way to the readers of a tenant which are new or behind.
 const BATCHES_MAX: usize = 8;
+
+/// Maximum number of calls of a tenant to the log in flight, other than appends, which the client limits by tenant. More are answered as `Busy`.
+const OTHER_CALLS_MAX: usize = 512;
 
 /// Maximum number of snapshots that are sent to a tenant. They take up to five eighths of the node's transfers.
 const SNAPSHOTS_MAX: usize = 8;
@@ -94,6 +97,7 @@ pub(super) struct Inbox {
     pub(super) services: Arc<Services>,
     pub(super) watcher: Arc<Watcher>,
     pub(super) child: OnceLock<Arc<dyn Child>>,
+    pub(super) compilers: Mutex<Vec<Weak<dyn Child>>>,
     /// Bounds of the process, the time at which it last had their whole reservation, and the bounds that the kernel has got last.
     pub(super) bounds: Mutex<Option<(Bounds, Instant, Bounds)>>,
     /// Notified when the process turns out not to be only for strangers.
@@ -113,6 +117,7 @@ pub(super) struct Permits {
     pub(super) signatures: Semaphore,
     pub(super) links: Semaphore,
     pub(super) batches: Semaphore,
+    pub(super) other_calls: Semaphore,
     tails: Arc<Semaphore>,
     snapshots: Arc<Semaphore>,
     user_changes: Arc<Semaphore>,
@@ -187,6 +192,7 @@ impl Inbox {
             tenant_name: of.tenant_name.clone(),
             watcher: Watcher::new(&services.watchers),
             child: OnceLock::new(),
+            compilers: Mutex::default(),
             bounds: Mutex::default(),
             needed: Notify::new(),
             end: watch::Sender::default(),
@@ -197,6 +203,7 @@ impl Inbox {
                 signatures: Semaphore::new(1),
                 links: Semaphore::new(1),
                 batches: Semaphore::new(BATCHES_MAX),
+                other_calls: Semaphore::new(OTHER_CALLS_MAX),
                 tails: Arc::new(Semaphore::new(TAILS_MAX)),
                 snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
                 user_changes: Arc::new(Semaphore::new(USER_CHANGES_MAX * workers)),
@@ -222,9 +229,14 @@ impl Inbox {
                     .filter_map(|report| known.checked(report, bytes_max));
                 services.reports.replace(reports.collect(), gone);
             }
-            Notice::Dormant(report) => {
-                (known.checked(report, bytes_max).into_iter())
-                    .for_each(|report| services.reports.put_dormant_if_hosted(report));
+            Notice::Dormant(mut report) => {
+                if let Some(granted) = known.replicas.get(&report.stream) {
+                    // It has no keys, and this report outlasts the process.
+                    report.memory_bytes = 0;
+                    services
+                        .reports
+                        .put_dormant_if_hosted(report.confined_to(&granted.cluster));
+                }
             }
             Notice::Stuck(streams) => {
                 known.stuck = streams.into_iter().filter(|stream| known.has(*stream)).collect();
@@ -248,8 +260,9 @@ impl Inbox {
                 }
             }
             Notice::LoggedIn => self.needed.notify_one(),
-            Notice::Renew(mut renewals) => {
-                renewals.truncate(known.replicas.len());
+            Notice::Renew(renewals) => {
+                // A copy, because a vector that is cut keeps its memory.
+                let renewals = renewals.iter().take(known.replicas.len()).copied().collect();
                 (known.renewals, known.silent_ticks) = (renewals, 0);
                 known.report_stuck(&services.reports);
             }
@@ -262,7 +275,7 @@ impl Inbox {
                 if let Some(counted) = known.count_reader(stream) {
                     let inbox = Arc::clone(self);
                     let serve =
-                        async move |socket| (log_calls::send_tail(inbox, stream, from, socket).await, counted).0;
+                        async move |socket| (log_calls::send_tail(inbox, stream, from, socket).await, counted).1;
                     self.serve_socket(&self.process.for_log, &self.permits.tails, reply, serve);
                 }
             }
@@ -327,8 +340,9 @@ impl Inbox {
         }
     }
 
-    /// Answers with one end of a new socket once there is a permit, and serves the other one.
-    fn serve_socket<F: Future<Output = ()> + Send>(
+    /// Answers with one end of a new socket once there is a permit, and serves the other one. Keeps the permit, and the result of `serve`,
+    /// until the socket is empty.
+    fn serve_socket<F: Future<Output: Send> + Send>(
         &self,
         runtime: &Handle,
         permits: &Arc<Semaphore>,
@@ -341,9 +355,12 @@ impl Inbox {
                 permit = permit => permit,
                 () = reply.closed() => return,
             };
-            if let Ok((own, theirs)) = UnixStream::pair() {
+            if let Ok((own, theirs)) = UnixStream::pair()
+                && let Ok(kept) = own.try_clone()
+            {
                 reply.send(theirs.into());
-                serve(own).await;
+                let _counted = serve(own).await;
+                unread::until_taken(kept).await;
             }
         });
     }
@@ -520,9 +537,14 @@ impl Inbox {
         lock(&self.known).silent_ticks > SILENT_TICKS_MAX
     }
 
-    /// Returns the usage of the process, with the memory that the node holds for it.
+    /// Returns the usage of the process and its compilers, with the memory that the node holds for it.
     pub(super) fn usage(&self) -> Usage {
         let mut usage = self.child.get().map(|child| child.usage()).unwrap_or_default();
+        let compilers = Vec::from_iter(lock(&self.compilers).iter().filter_map(Weak::upgrade));
+        for Usage { memory_bytes, threads } in compilers.iter().map(|compiler| compiler.usage()) {
+            usage.memory_bytes += memory_bytes;
+            usage.threads += threads;
+        }
         usage.memory_bytes += self.unread_bytes.load(Ordering::Relaxed);
         usage
     }

@@ -101,7 +101,7 @@ pub(crate) struct MeasuredTenant {
 pub(crate) struct MeasuredShard {
     pub(crate) cluster: Arc<ClusterLayout>,
     pub(crate) shard: String,
-    measured: Measured,
+    pub(crate) measured: Measured,
 }
 
 impl std::ops::Deref for MeasuredShard {
@@ -231,9 +231,9 @@ impl Link {
         let mut named = |measured: Measured| {
             let (cluster, shard) = self.inbox.names_of(measured.report.stream)?;
             seen.insert(measured.report.stream).then(|| MeasuredShard {
+                measured: measured.bounded(&cluster),
                 cluster,
                 shard,
-                measured: measured.bounded(),
             })
         };
         let (workers, stuck_workers) = match timeout(MEASURE_TIMEOUT, answer).await.ok().flatten() {

@@ -13,20 +13,19 @@ use futures::stream::{self, BoxStream, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use serde::Serialize;
 use tenure_channel::{Closed, Trust};
-use tenure_log::{APPEND_PAYLOAD_BYTES_MAX, Log, Nomination, TailBatch, Unknown};
+use tenure_log::{APPEND_RECORDS_MAX, Log, Nomination, TailBatch, Unknown};
+use tenure_ownership::APPEND_BYTES_MAX;
 use tenure_tenant::messages::{LogCall, Reply, Tailed};
 use tenure_types::{Lsn, StreamId};
 use tokio::time::timeout;
 
 use super::inbox::Inbox;
 
-/// Limits of a tenant on a channel for calls. The records of an append have less than 1 MiB besides their payloads.
+/// Limits of a tenant on a channel for calls. A record has less than 64 bytes besides its payload, and a slice has a head of 9. The log
+/// would take far larger records, of which each reader gets a whole copy.
 const TRUST: Trust = Trust::None {
-    frame_bytes_max: APPEND_PAYLOAD_BYTES_MAX + (1 << 20),
+    frame_bytes_max: APPEND_BYTES_MAX + APPEND_RECORDS_MAX * 128,
 };
-
-/// Maximum number of calls of a worker in flight, other than appends, which the client limits by tenant. More are answered as `Busy`.
-const OTHER_CALLS_MAX: usize = 512;
 
 /// Times for which a request for a batch holds up others of its tenant. A new reader gets none while its stream is idle, and one that is
 /// behind gets none from a log node that hangs.
@@ -47,7 +46,11 @@ pub(super) async fn serve(inbox: Arc<Inbox>, socket: UnixStream) -> Closed {
             Some(()) = others.next(), if !others.is_empty() => {}
             call = calls.next() => match call {
                 Ok(call @ LogCall::Append(..)) => appends.extend(begin(&inbox, call, true)),
-                Ok(call) => others.extend(begin(&inbox, call, others.len() < OTHER_CALLS_MAX)),
+                Ok(call) => {
+                    let permit = inbox.permits.other_calls.try_acquire();
+                    let pending = begin(&inbox, call, permit.is_ok());
+                    others.extend(pending.map(|pending| pending.map(move |()| drop(permit))));
+                }
                 Err(closed) => return closed,
             },
         }
@@ -85,9 +88,9 @@ fn begin(inbox: &Arc<Inbox>, call: LogCall, has_room: bool) -> Option<Pending> {
         }
         LogCall::Fence(fence, reply) => {
             let is_own = matches!(fence.nomination, Nomination::BySelf { .. }) && fence.owner.node == settings.node;
-            answer(is_own && inbox.may_change(fence.stream), has_room, reply, || {
-                log.fence(fence)
-            })
+            // The process has got these settings at its start. With a shorter lease, its shard would fail over without end.
+            let is_allowed = is_own && fence.lease == settings.lease && inbox.may_change(fence.stream);
+            answer(is_allowed, has_room, reply, || log.fence(fence))
         }
         LogCall::Renew(renew, reply) => answer(inbox.may_change(renew.stream), has_room, reply, || {
             let answer = query(inbox, renew.stream, move |log| log.renew(vec![renew]));
@@ -138,7 +141,7 @@ async fn in_turn<T>(inbox: &Inbox, turn: Option<Duration>, batch: impl Future<Ou
     batch.await
 }
 
-/// Sends batches until the tenant closes the socket. Takes the next one only when the socket has taken the one before.
+/// Sends batches until the tenant closes the socket, or sends any frame. Takes the next one only when the socket has taken the one before.
 pub(super) async fn send_tail(inbox: Arc<Inbox>, stream: StreamId, from: Lsn, socket: UnixStream) {
     let (batches, mut nothing) = tenure_channel::open::<Tailed, ()>(socket, Trust::None { frame_bytes_max: 0 });
     let sending = async {

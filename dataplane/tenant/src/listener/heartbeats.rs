@@ -17,10 +17,14 @@ use tracing::warn;
 
 use crate::client::{Client, End};
 use crate::forwarded::{ALIVE, ASKING, ForwarderId, HEARTBEAT_INTERVAL, MOVING, STOPPING};
+use crate::messages::Reply;
 use crate::replica::Replica;
 
 /// Number of intervals without a heartbeat after which a node is silent.
 const MISSED_MAX: u32 = 5;
+
+/// Connection for heartbeats. The node shuts it down when the reply is dropped.
+type Connection = (TcpStream, Reply<()>);
 
 /// Nodes that have clients at one replica.
 #[derive(Debug, Default)]
@@ -35,7 +39,7 @@ pub(super) struct Forwarder {
     missed: Cell<u32>,
     is_stopping: Cell<bool>,
     /// Takes a new connection for heartbeats, which replaces the last one.
-    connections: mpsc::Sender<TcpStream>,
+    connections: mpsc::Sender<Connection>,
 }
 
 impl Heartbeats {
@@ -61,7 +65,7 @@ impl Heartbeats {
     }
 
     /// Reads the heartbeats of a node from this connection. Closes it if the node has no clients here.
-    pub(super) fn connect(&self, id: ForwarderId, connection: TcpStream) {
+    pub(super) fn connect(&self, id: ForwarderId, connection: Connection) {
         if let Some(forwarder) = self.find(id) {
             let _ = forwarder.connections.try_send(connection);
         }
@@ -111,7 +115,7 @@ impl Forwarder {
 }
 
 /// Counts the heartbeats of a node, and tells it when the replica sends its clients away. Ends with the node's last client.
-async fn listen(replica: Rc<Replica>, forwarder: Weak<Forwarder>, mut connections: mpsc::Receiver<TcpStream>) {
+async fn listen(replica: Rc<Replica>, forwarder: Weak<Forwarder>, mut connections: mpsc::Receiver<Connection>) {
     let (mut changes, mut connection) = (replica.frontend.planned_changes(), None);
     loop {
         let heartbeat = tokio::select! {
@@ -143,13 +147,13 @@ async fn listen(replica: Rc<Replica>, forwarder: Weak<Forwarder>, mut connection
 }
 
 /// Sends a byte, for which the buffer of the socket has space. `try_write` would drop it until the runtime has polled a new socket.
-fn send(connection: &TcpStream, byte: u8) {
-    let _ = SockRef::from(connection).send(&[byte]);
+fn send((socket, _): &Connection, byte: u8) {
+    let _ = SockRef::from(socket).send(&[byte]);
 }
 
-async fn read(connection: Option<&mut TcpStream>) -> io::Result<u8> {
+async fn read(connection: Option<&mut Connection>) -> io::Result<u8> {
     match connection {
-        Some(connection) => connection.read_u8().await,
+        Some((socket, _)) => socket.read_u8().await,
         None => std::future::pending().await,
     }
 }

@@ -9,6 +9,7 @@ use tenure_ownership::{MeasuredOwner, Standing};
 use tenure_types::BootTime;
 
 use super::{Durations, ReplicaReport};
+use crate::layout::ClusterLayout;
 
 /// Maximum number of commands with statistics. Applications use some dozens. Plugins add others, and can be replaced
 /// any number of times.
@@ -72,9 +73,9 @@ pub struct Measured {
 }
 
 impl Measured {
-    /// Limits the names in measurements from a tenant, each of which becomes a series of metrics.
+    /// Limits measurements from a tenant: their report, and their names, each of which becomes a series of metrics.
     #[must_use]
-    pub fn bounded(mut self) -> Self {
+    pub fn bounded(mut self, layout: &ClusterLayout) -> Self {
         fn bounded<K: Ord + AsRef<str>, V>(all: BTreeMap<K, V>, count_max: usize) -> BTreeMap<K, V> {
             const NAME_BYTES_MAX: usize = 256;
             let short = all
@@ -83,6 +84,7 @@ impl Measured {
             short.take(count_max).collect()
         }
         (self.commands, self.errors) = (bounded(self.commands, COMMANDS_MAX), bounded(self.errors, CODES_MAX));
+        self.report = self.report.confined_to(layout);
         self
     }
 

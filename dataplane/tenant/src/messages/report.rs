@@ -81,7 +81,8 @@ impl ReplicaReport {
         const TEXT_BYTES_MAX: usize = 1000;
         let short = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
         let stream = self.stream;
-        self.portions.truncate(layout.portions_of(stream).len());
+        // A copy, because a vector that is cut keeps its memory.
+        self.portions = (self.portions.iter().take(layout.portions_of(stream).len()).copied()).collect();
         self.trouble = self.trouble.map(|trouble| Refused {
             cluster: ClusterName::of(layout),
             stream: Some(stream),

@@ -208,6 +208,7 @@ pub(crate) fn open_port(entrances: Entrances, stream: StreamId, node: Arc<Node>)
                     received: Vec::new(),
                     seat,
                     is_open: None,
+                    is_held: reply().0,
                 });
                 lobby.enter(offer.source()).unless_evicted(has_left).await
             });

@@ -73,6 +73,7 @@ fn desired(generation: u64, address: Option<SocketAddr>) -> Desired {
         clusters: address.map(cluster).into_iter().collect(),
         gateway: None,
         is_fixed: false,
+        awaited: Vec::new(),
     }
 }
 

@@ -291,6 +291,7 @@ fn check_with(module: &[u8], memory_bytes: u64, cpu_seconds: u64, flags: &[&str]
         .arg(format!("--memory-bytes={memory_bytes}"))
         .arg(format!("--cpu-seconds={cpu_seconds}"))
         .args(flags)
+        .env("_RJEM_MALLOC_CONF", "max_background_threads:1")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())

@@ -65,13 +65,19 @@ async fn code_that_ends_the_compiler_is_an_error_and_ends_no_node() {
     assert_eq!(ask(client, &["EVAL", "return 2", "0"]).await, "2");
     assert_eq!(compilers(&plane, node), [first], "the process is kept");
     let limits = fs::read_to_string(format!("/proc/{first}/limits")).unwrap();
-    for name in ["stack size", "data size", "open files", "core file size"] {
+    for name in [
+        "stack size",
+        "data size",
+        "address space",
+        "open files",
+        "core file size",
+    ] {
         let line = limits.lines().find(|line| line.contains(name)).unwrap();
         assert!(!line.contains("unlimited"), "{line}");
     }
     assert_eq!(
         fs::read(format!("/proc/{first}/environ")).unwrap(),
-        b"_RJEM_MALLOC_CONF=dirty_decay_ms:1000\0"
+        b"_RJEM_MALLOC_CONF=dirty_decay_ms:1000,max_background_threads:1\0"
     );
 
     // `kill -9` of an idle process costs no script.

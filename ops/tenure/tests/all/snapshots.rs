@@ -294,12 +294,12 @@ async fn a_killed_parser_fails_only_its_job_and_the_next_attempt_makes_the_snaps
                 .lines()
                 .find_map(|line| line.strip_prefix(name)?.split_whitespace().next())
         };
-        (limit("Max open files")? == "0" && limit("Max data size")? != "unlimited").then_some(parser)
+        (limit("Max open files")? == "0" && limit("Max address space")? != "unlimited").then_some(parser)
     })
     .await;
     assert_eq!(
         fs::read(format!("/proc/{parser}/environ")).unwrap(),
-        b"_RJEM_MALLOC_CONF=dirty_decay_ms:1000\0"
+        b"_RJEM_MALLOC_CONF=dirty_decay_ms:1000,max_background_threads:1\0"
     );
     kill_process(Pid::from_raw(parser.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
     for [file, aside] in &files {

@@ -16,6 +16,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 use tracing::warn;
 
+use crate::children::CONFINED_ALLOCATOR_OPTIONS;
 use crate::confine::THIS_PROGRAM;
 use crate::control::plugin_check::Outcome;
 
@@ -94,6 +95,7 @@ impl CheckInChild {
             .arg(format!("--memory-bytes={}", self.memory_bytes))
             .arg(format!("--cpu-seconds={}", self.cpu_seconds))
             .env_clear()
+            .envs([CONFINED_ALLOCATOR_OPTIONS])
             .current_dir("/")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -241,6 +243,7 @@ mod tests {
     #[test]
     fn the_process_inherits_no_environment() {
         let script = "cat > /dev/null; echo \"{\\\"unfit\\\":\\\"$(env | grep -v ^PWD= | grep -v ^_= | grep -v ^SHLVL= | tr -d '\\n') in $(pwd)\\\"}\"";
-        assert_eq!(error_of(script), "unfit:  in /");
+        let (variable, options) = CONFINED_ALLOCATOR_OPTIONS;
+        assert_eq!(error_of(script), format!("unfit: {variable}={options} in /"));
     }
 }

@@ -49,6 +49,11 @@ pub(crate) enum Outcome {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let status = File::open("/proc/self/status").ok();
     let peak_resident_bytes = || status.as_ref().and_then(peak_resident_bytes).unwrap_or(0);
+    // Starts a thread, which the sandbox would deny.
+    let options = Options {
+        instances_max: NonZeroU32::MIN,
+    };
+    let host = PluginHost::new(options).or_hint(DEFECT)?;
     limit_resources(arguments)
         .context("could not limit this process")
         .or_hint(DEFECT)?;
@@ -57,10 +62,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let bytes_max = u64::try_from(MODULE_BYTES_MAX).unwrap_or(u64::MAX).saturating_add(1);
     let read = io::stdin().lock().take(bytes_max).read_to_end(&mut module);
     read.context("could not read the module").or_hint(DEFECT)?;
-    let options = Options {
-        instances_max: NonZeroU32::MIN,
-    };
-    let host = PluginHost::new(options).or_hint(DEFECT)?;
     let before = peak_resident_bytes();
     let outcome = match host.check(&module) {
         Ok(_) if peak_resident_bytes().saturating_sub(before) > arguments.compiling_bytes => Outcome::Unfit(format!(

@@ -27,6 +27,9 @@ use crate::memory::{self, Limit};
 /// Address space for stacks, the tables of plugins, and what the allocator maps ahead, in bytes.
 const UNTOUCHED_BYTES: u64 = 1 << 30;
 
+/// Memory of the kernel for an empty socket, in bytes. It is charged to the node, which has made the socket.
+const SOCKET_BYTES: u64 = 4 << 10;
+
 /// Starter of the children of a data node.
 pub(super) struct Processes {
     children: Children,
@@ -180,7 +183,12 @@ impl Child for Running {
             let _ = alive.child.kill();
         }
         let charged_bytes = alive.cgroup.as_ref().and_then(|cgroup| cgroup.memory_bytes());
-        usage.memory_bytes = usage.memory_bytes.max(charged_bytes.unwrap_or(0));
+        if self.program != Program::Tenant && charged_bytes.is_some() {
+            return Usage::default();
+        }
+        // The size of this folder is the number of open files, and 0 before Linux 6.2.
+        let files = fs::metadata(format!("/proc/{}/fd", alive.child.id())).map_or(0, |folder| folder.len());
+        usage.memory_bytes = usage.memory_bytes.max(charged_bytes.unwrap_or(0)) + files * SOCKET_BYTES;
         usage
     }
 

@@ -44,7 +44,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .or_hint(DEFECT)?
         .map(Arc::new);
     let confine = move || {
-        sandbox::enter(|| Ok(()))?;
+        sandbox::enter(sandbox::NewThreads::Allowed, || Ok(()))?;
         #[cfg(debug_assertions)]
         test.clone().map(super::mischief::start).transpose()?;
         Ok(())

@@ -397,9 +397,9 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "strangers-are-reset",
-        file: "dataplane/server/src/node/port.rs",
-        text: "watched.reset_on_close();",
-        without: "drop(watched);",
+        file: "dataplane/server/src/entrances.rs",
+        text: "Some(()) => kept.reset(),",
+        without: "Some(()) => kept.shut_down(),",
         target: "--package tenure-server --lib",
         test: "node::tests::gateway::the_connection_of_a_forwarded_stranger_ends_with_a_reset_because_unread_replies_would_hold_up_any_other_end",
     },
@@ -910,8 +910,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "lingering-close",
         file: "api/lobby/src/linger.rs",
-        text: "let _ = socket.into_std().and_then(|socket| self.closer.linger(socket));",
-        without: "drop((socket, &self.closer));",
+        text: "let _ = socket.into_std().and_then(|socket| self.closer.linger(socket, held));",
+        without: "drop((socket, held, &self.closer));",
         target: "--package tenure-tenant --lib",
         test: "connection::tests::departure::clients_behind_a_stopping_node_are_closed_between_requests_and_lose_no_reply",
     },

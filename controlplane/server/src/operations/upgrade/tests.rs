@@ -120,6 +120,31 @@ fn a_data_node_stops_only_after_its_drain_and_is_in_service_afterwards() {
 }
 
 #[test]
+fn a_shard_that_never_leaves_delays_a_restart_by_an_hour() {
+    let mut trial = Trial::start(only("data-1"));
+    trial.view.watching_for = Duration::MAX;
+    assert!(trial.pass(3600).is_empty() && trial.error().is_empty());
+    trial.pass(3601);
+    assert!(trial.error().starts_with("data-1 has not come back"), "it was stopped");
+}
+
+#[test]
+fn a_shard_that_fits_nowhere_stays_and_the_node_is_drained_all_the_same() {
+    let mut trial = Trial::start(only("data-1"));
+    let view = &mut trial.view;
+    let shard = view.shards[0].id;
+    (view.world.replicas).retain(|replica| replica.shard != shard || replica.node == NodeId::new(1));
+    let spec = &mut view.world.clusters[crate::testing::SHOP].spec;
+    (spec.replicas, spec.memory_bytes) = (0, 1 << 50);
+    assert!(trial.pass(5).is_empty(), "it has not closed its ports yet");
+    let mut report = trial.view.last_report(NodeId::new(1)).unwrap().clone();
+    report.generation = trial.view.generation;
+    trial.view.world.apply(&Write::PutReport(report).into());
+    assert_eq!(trial.pass(5), ["data-1"], "{:?}", trial.last);
+    assert_eq!(trial.policy(1), NodePolicy::Drained);
+}
+
+#[test]
 fn nothing_more_is_restarted_after_any_trouble() {
     type Trouble = fn(&mut Trial);
     let troubles: [(&str, Trouble); 5] = [

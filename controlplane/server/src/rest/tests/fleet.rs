@@ -35,6 +35,8 @@ pub(super) struct Fleet {
     pub(super) slow: BTreeSet<u64>,
     /// Whether nodes never finish loading plugins.
     pub(super) lacks_plugins: bool,
+    /// Whether primaries ignore the order to hand over.
+    pub(super) keeps_epochs: bool,
     /// Number of clients that each node forwards. A drained node loses one a second.
     pub(super) clients: BTreeMap<u64, u64>,
     /// Memory that the keys of shards take, by name.
@@ -70,6 +72,7 @@ impl Fleet {
             cut_off: BTreeSet::new(),
             slow: BTreeSet::new(),
             lacks_plugins: false,
+            keeps_epochs: false,
             clients: BTreeMap::new(),
             used: BTreeMap::new(),
             portions: BTreeMap::new(),
@@ -217,6 +220,7 @@ impl Fleet {
             return None;
         }
         let is_told = owned.is_some_and(|(epoch, owner)| shard.give_up == Some(epoch) && self.is_connected(owner));
+        let is_told = is_told && !self.keeps_epochs;
         if is_told || owned.is_none_or(|(_, owner)| !follows(&owner)) {
             let members = world.members_of(shard.id).map(|replica| replica.node);
             if let Some(next) = std::iter::once(shard.preferred).chain(members).find(follows) {

@@ -340,6 +340,23 @@ async fn surplus_replicas_count_for_the_quota_until_they_are_removed() {
 }
 
 #[tokio::test]
+async fn leaving_replicas_count_for_the_quota_until_they_are_removed() {
+    let mut fleet = Fleet::growing(json!({"mode": "standalone", "replicas": 2})).await;
+    let quota = json!({"memory_bytes_max": 3 * 256 * MIB});
+    fleet.patch("/v1/tenants/demo", &quota).await;
+    fleet.busy.extend([1, 2, 3]);
+    let reply = fleet.patch(SHOP, &json!({"replicas": 0})).await;
+    fleet.cancel(&reply).await;
+    fleet.second().await;
+    assert_eq!(fleet.quota_used_mib().await, 3 * 256);
+    let larger = json!({"memory_bytes": 512 * MIB});
+    assert_eq!(fleet.patch(SHOP, &larger).await.code(), "quota-exceeded");
+    fleet.busy.clear();
+    fleet.limit_after(3, 1).await;
+    assert_eq!(fleet.quota_used_mib().await, 256);
+}
+
+#[tokio::test]
 async fn a_step_down_is_taken_back_if_the_shard_fills_meanwhile_and_refuses_no_change() {
     for is_changed in [false, true] {
         let mut fleet = Fleet::growing(json!({})).await;

@@ -291,6 +291,54 @@ async fn a_tenant_cannot_hold_up_a_drain_by_failovers() {
 }
 
 #[tokio::test]
+async fn shards_that_fit_nowhere_keep_no_other_tenant_on_a_drained_node() {
+    let mut fleet = Fleet::new().await;
+    fleet.succeeds(fleet.drain(3, json!({})).await).await;
+    fleet.create("large", 33, 1, 2).await;
+    fleet.tenant("blue").await;
+    let small = json!({"name": "small", "password": PASSWORD, "shards": 2, "replicas": 0, "memory_bytes": MIB});
+    fleet
+        .succeeds(fleet.post("/v1/tenants/blue/clusters", &small).await)
+        .await;
+    fleet.undrain(3).await;
+    let drain = fleet.drain(1, json!({})).await;
+    fleet.drain(3, json!({})).await;
+    let detail = fleet.detail_after(30, &drain).await;
+    assert!(detail.starts_with("1 of 34 done; demo/large/"), "{detail}");
+}
+
+#[tokio::test]
+async fn one_tenant_does_not_get_all_slots_of_a_drain() {
+    let mut fleet = Fleet::with_shop(9, 1).await;
+    fleet.tenant("blue").await;
+    let small = json!({"name": "small", "password": PASSWORD, "replicas": 1, "shards": 3, "memory_bytes": MIB});
+    fleet
+        .succeeds(fleet.post("/v1/tenants/blue/clusters", &small).await)
+        .await;
+    fleet.slow.extend([2, 3]);
+    fleet.detail_after(5, &fleet.drain(1, json!({})).await).await;
+    let world = fleet.world().await;
+    let moving = world.replicas.iter().filter(|replica| replica.replaces.is_some());
+    let paths = Vec::from_iter(moving.map(|replica| world.path_of(world.shard(replica.shard).unwrap())));
+    let of_blue = paths.iter().filter(|path| path.starts_with("blue/"));
+    assert_eq!((paths.len(), of_blue.count()), (4, 1), "{paths:?}");
+}
+
+#[tokio::test]
+async fn a_rebalance_does_not_wait_for_ever_for_a_handover() {
+    let mut fleet = Fleet::with_shop(6, 2).await;
+    fleet
+        .succeeds(fleet.drain(1, json!({"keep_replicas": true})).await)
+        .await;
+    fleet.undrain(1).await;
+    fleet.keeps_epochs = true;
+    let rebalance = fleet.post(REBALANCE, &json!({"parallel": 1})).await;
+    assert_ne!(fleet.detail_after(100, &rebalance).await, "ended");
+    let detail = fleet.finish(&rebalance).await["steps"][0]["detail"].to_string();
+    assert!(detail.contains("0 of 2 done"), "{detail}");
+}
+
+#[tokio::test]
 async fn a_dead_node_is_removed_with_all_its_rows() {
     let mut fleet = Fleet::with_shop(3, 1).await;
     // Its deletion never ends, because no snapshotter makes the final snapshot.

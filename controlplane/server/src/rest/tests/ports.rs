@@ -244,6 +244,23 @@ async fn ports_keep_their_tenant_when_a_host_gets_another_node_or_a_node_another
 }
 
 #[tokio::test]
+async fn a_tenant_with_half_of_its_ports_on_one_node_reuses_those_of_its_retired_replicas() {
+    let mut fleet = Fleet::with_ports(20).await;
+    for at in [1, 2] {
+        let mut node = fleet.world().await.nodes[at].clone();
+        let expect = Expect::Revision(node.revision);
+        node.memory_bytes = 1;
+        fleet.put(Write::PutNode(node, expect)).await;
+    }
+    fleet.patch("/v1/tenants/demo", &json!({"ports_max": 20})).await;
+    fleet.create("shop", 8, 0, 1).await;
+    fleet.reshard(1).await;
+    let before = fleet.world().await.replicas.len();
+    fleet.create("other", 3, 0, 1).await;
+    assert_eq!(fleet.world().await.replicas.len(), before);
+}
+
+#[tokio::test]
 async fn the_port_of_a_retired_replica_goes_only_to_its_tenant_and_only_in_need() {
     for (ports, ports_max, retired) in [(3, 800, 3), (2, 800, 0), (3, 8, 0)] {
         let mut fleet = Fleet::with_ports(ports).await;

@@ -1,12 +1,14 @@
 //! Lists of usage.
 
 use std::num::NonZeroU64;
+use std::time::Duration;
 
 use serde_json::{Value, json};
-use tenure_control_model::{Cluster, Hour, Role, StreamUsage, Usage, Write};
+use tenure_control_model::{Cluster, Hour, Role, StreamUsage, TenantKey, Usage, Write};
 
 use super::lists::read_all;
 use super::platform::TestPlatform;
+use crate::service::rate::Caller;
 
 /// Returns a platform whose cluster `demo/shop` has had 1, 2, 4 and 8 requests in the hours 0, 1, 2 and 24 of 1970.
 async fn used() -> (TestPlatform, Cluster) {
@@ -121,7 +123,8 @@ async fn a_wrong_option_is_named_and_an_unknown_name_is_no_empty_bill() {
 #[tokio::test]
 async fn usage_is_added_up_for_one_request_at_a_time_while_others_are_answered() {
     let (platform, _) = used().await;
-    let running = platform.rest.service.summing.acquire().await.unwrap();
+    let (service, caller) = (&platform.rest.service, Caller::Tenant(TenantKey::new(0)));
+    let running = service.summing.acquire(caller, Duration::MAX).await.unwrap();
     let mut waiting = std::pin::pin!(platform.get(ALL));
     for _ in 0..20 {
         tokio::select! {
@@ -131,4 +134,24 @@ async fn usage_is_added_up_for_one_request_at_a_time_while_others_are_answered()
     }
     drop(running);
     assert_eq!(waiting.await.status, 200);
+}
+
+#[tokio::test]
+async fn an_abandoned_read_keeps_its_permit_until_it_has_ended() {
+    let platform = TestPlatform::with_demo().await;
+    let tenant = platform.world().await.tenants[0].id;
+    let (service, caller) = (&platform.rest.service, Caller::Tenant(tenant));
+    let key = platform.key(Some(tenant), Role::Viewer).await;
+    let running = service.summing.acquire(caller, Duration::MAX).await.unwrap();
+    let is_running = || service.running_callers.acquire(caller, 1).is_none();
+    let mut abandoned = Box::pin(platform.send("GET", ALL, &key, &[], None));
+    while !is_running() {
+        assert!(futures::poll!(&mut abandoned).is_pending());
+        tokio::task::yield_now().await;
+    }
+    drop(abandoned);
+    platform.get("/v1/events").await;
+    assert!(is_running());
+    drop(running);
+    service.running_callers.wait(caller, 1).await;
 }

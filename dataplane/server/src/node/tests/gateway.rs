@@ -309,10 +309,18 @@ async fn the_connection_of_a_forwarded_stranger_ends_with_a_reset_because_unread
     ready(&node).await;
     let mut forwarder = connect(address(&cluster)).await;
     let header = tenure_tenant::testing::header(cluster.shards[0].stream, Some(Forwarded::new(url, url)));
-    forwarder.send(header).await;
+    forwarder.send(&header).await;
     forwarder.expect([ACCEPTED]).await;
     forwarder.ask("QUIT", "+OK\r\n").await;
     let reset = forwarder.0.ready(Interest::ERROR);
     tokio::time::timeout(SOON, reset).await.unwrap().unwrap();
+
+    // Also if the stranger leaves first. The forwarder's port would stay in TIME-WAIT.
+    let mut forwarder = connect(address(&cluster)).await;
+    forwarder.send(&header).await;
+    forwarder.expect([ACCEPTED]).await;
+    tokio::io::AsyncWriteExt::shutdown(&mut forwarder.0).await.unwrap();
+    let end = tokio::io::AsyncReadExt::read_u8(&mut forwarder.0).await.unwrap_err();
+    assert_eq!(end.kind(), std::io::ErrorKind::ConnectionReset);
     node.stop().await;
 }

@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::*;
 use crate::tenants::MeasuredTenant;
-use crate::{Child, PrivateKey, Program};
+use crate::{Child, PrivateKey, Program, Usage};
 
 const LEASE: LeaseLength = LeaseLength::from_millis(300).unwrap();
 
@@ -32,8 +32,26 @@ struct Impostor(Mutex<Option<oneshot::Sender<UnixStream>>>, InProcess, Arc<Nobod
 #[derive(Default)]
 struct Nobody(AtomicU64);
 
+/// Compiler that holds so many bytes.
+struct Full(u64);
+
+impl Child for Full {
+    fn usage(&self) -> Usage {
+        let (memory_bytes, threads) = (self.0, 1);
+        Usage { memory_bytes, threads }
+    }
+
+    fn end(&self) -> io::Result<Option<ExitStatus>> {
+        Ok(Some(ExitStatus::default()))
+    }
+}
+
 impl Launcher for Impostor {
     fn launch(&self, program: Program, tenant: TenantId, socket: UnixStream) -> io::Result<Arc<dyn Child>> {
+        if let Program::Compiler { memory_bytes } = program {
+            (&socket).write_all(b"unread")?;
+            return Ok(Arc::new(Full(memory_bytes)));
+        }
         match self.0.lock().unwrap().take() {
             Some(test) => Ok(test.send(socket).map(|()| Arc::clone(&self.2)).unwrap()),
             None => self.1.launch(program, tenant, socket),
@@ -64,12 +82,18 @@ struct Attack {
     calls: Sender<LogCall>,
     /// Keeps the channel of `calls` open.
     answers: tokio::task::AbortHandle,
+    /// Sockets for the calls of further workers.
+    more_logs: Vec<tenure_channel::Passed<UnixStream>>,
     orders: mpsc::UnboundedReceiver<Order>,
     kept: Vec<Order>,
 }
 
 impl Attack {
     async fn begin() -> Self {
+        Self::with_workers(1).await
+    }
+
+    async fn with_workers(workers: usize) -> Self {
         let (world, mut red, mut blue) = (World::new(), of_tenant("red", 1), of_tenant("blue", 2));
         red.tls = Some(certificate().0);
         blue.plugins = vec![FakePlugin::new("t", "1.0.0").layout()];
@@ -81,6 +105,7 @@ impl Attack {
         ));
         let mut options = DataNodeOptions::new(NODE, 1);
         (options.lease, options.memory.allowance_bytes) = (LEASE, 1 << 30);
+        options.workers = workers.try_into().unwrap();
         let log = FaultyLog::new(world.log.clone());
         let node = (world.launch(options, log.clone(), launcher, vec![red.clone(), blue.clone()])).await;
         let (notices, mut receiver) = tenure_channel::open(socket.await.unwrap(), Trust::Full);
@@ -103,6 +128,7 @@ impl Attack {
             notices,
             calls,
             answers,
+            more_logs: std::mem::take(&mut start.logs),
             orders,
             kept: Vec::new(),
         }
@@ -500,8 +526,10 @@ async fn records_that_a_tenant_leaves_unread_count_as_its_memory() {
     attack.create().await;
     let own = fence(stream, Epoch::NONE, NODE, None);
     attack.call(|reply| LogCall::Fence(own, reply)).await.unwrap().unwrap();
-    let append = attack.append(stream, vec![0; 1 << 20]).await;
-    (attack.call(|reply| LogCall::Append(append, reply)).await.unwrap()).unwrap();
+    for _ in 0..4 {
+        let append = attack.append(stream, vec![0; 256 << 10]).await;
+        (attack.call(|reply| LogCall::Append(append, reply)).await.unwrap()).unwrap();
+    }
     let mut socket = attack.ask(|reply| Notice::Tail(stream, Lsn::FIRST, reply)).await;
     for is_unread in [true, false] {
         let counted = async { while (attack.measure(Vec::new()).await[0].memory_bytes > 1 << 19) != is_unread {} };
@@ -539,6 +567,143 @@ async fn a_replica_that_holds_its_memory_can_neither_count_as_asleep_nor_hide() 
     for reports in [attack.node.report(), attack.node.take_news().0] {
         assert!(reports.iter().any(|report| report.stream == stream && report.is_waking));
     }
+}
+
+#[tokio::test]
+async fn a_dormant_report_claims_no_memory_and_makes_no_room_for_other_claims() {
+    let mut attack = Attack::begin().await;
+    let other = named("also-red", 3);
+    let streams = [&attack.red, &other].map(|cluster| cluster.shards[0].stream);
+    let claim = |stream, memory_bytes| ReplicaReport {
+        memory_bytes,
+        ..ReplicaReport::dormant(stream, Incarnation::new(9).unwrap(), 0)
+    };
+    let running = |stream| Notice::Reports {
+        reports: vec![claim(stream, 1 << 60)],
+        gone: Vec::new(),
+    };
+    apply(&attack.node, vec![attack.red.clone(), attack.blue.clone(), other]).await;
+    let mut claimed_after = async |notices: Vec<Notice>| {
+        notices.into_iter().for_each(|notice| attack.notices.send(notice));
+        attack.measure(Vec::new()).await;
+        let reports = attack.node.report();
+        streams.map(|stream| {
+            reports
+                .iter()
+                .any(|one| one.stream == stream && one.memory_bytes > 1 << 29)
+        })
+    };
+    let dormant = |memory_bytes| Notice::Dormant(claim(streams[0], memory_bytes));
+    assert_eq!(claimed_after(vec![dormant(1 << 60)]).await, [false, false]);
+    let notices = vec![running(streams[0]), dormant(0), running(streams[1])];
+    assert_eq!(claimed_after(notices).await, [true, false]);
+}
+
+#[tokio::test]
+async fn a_replica_that_holds_no_memory_never_counts_as_serving() {
+    let mut attack = Attack::begin().await;
+    let stream = attack.red.shards[0].stream;
+    attack.red.spec.sleep_after_seconds = Some(3600);
+    apply(&attack.node, vec![attack.red.clone(), attack.blue.clone()]).await;
+    attack.notices.send(Notice::FreeRoom(stream));
+    for standing in [Standing::Primary, Standing::Replica] {
+        let reports = vec![ReplicaReport {
+            standing,
+            ..ReplicaReport::dormant(stream, Incarnation::new(9).unwrap(), 0)
+        }];
+        let gone = Vec::new();
+        attack.notices.send(Notice::Renew(Vec::new()));
+        attack.notices.send(Notice::Reports { reports, gone });
+        attack.ask(|reply| Notice::ReadModule(PluginId(0), reply)).await;
+        assert_eq!(attack.node.report()[0].standing, Standing::Asleep);
+    }
+}
+
+#[tokio::test]
+async fn the_node_keeps_no_memory_for_what_it_has_cut_from_a_report() {
+    let mut attack = Attack::begin().await;
+    let neighbour = attack.measure(Vec::new()).await.remove(1).workers.remove(0).unwrap();
+    let mut forged = (*neighbour[0]).clone();
+    let (bytes, bytes_max) = (0, None);
+    forged.report.stream = attack.red.shards[0].stream;
+    forged.report.portions = vec![tenure_types::Portion { bytes, bytes_max }; 1000];
+    let worker = MeasuredWorker {
+        replicas: Some(vec![forged]),
+        is_stuck: false,
+    };
+    let kept = attack.measure(vec![worker]).await.remove(0).workers.remove(0).unwrap();
+    assert_eq!(kept[0].report.portions.capacity(), 0);
+}
+
+#[tokio::test]
+async fn a_reader_counts_until_its_socket_is_empty() {
+    let attack = Attack::begin().await;
+    let stream = attack.red.shards[0].stream;
+    attack.create().await;
+    let own = fence(stream, Epoch::NONE, NODE, None);
+    attack.call(|reply| LogCall::Fence(own, reply)).await.unwrap().unwrap();
+    for _ in 0..4 {
+        let append = attack.append(stream, vec![0; 256 << 10]).await;
+        (attack.call(|reply| LogCall::Append(append, reply)).await.unwrap()).unwrap();
+    }
+    let open = || attack.ask(|reply| Notice::Tail(stream, Lsn::FIRST, reply));
+    let mut kept = Vec::new();
+    while let Some(socket) = open().await {
+        let socket = socket.take().unwrap();
+        until(async || rustix::io::ioctl_fionread(&socket).unwrap() > 1 << 14).await;
+        socket.shutdown(std::net::Shutdown::Write).unwrap();
+        kept.push(socket);
+        assert!(kept.len() <= 17);
+    }
+    kept.pop();
+    until(async || open().await.is_some()).await;
+}
+
+#[tokio::test]
+async fn a_socket_that_a_tenant_keeps_is_watched_until_it_takes_no_more_data() {
+    let mut attack = Attack::begin().await;
+    let sockets = Arc::clone(&attack.node.tenants.services.sockets);
+    let heartbeats = tenure_tenant::testing::header(attack.red.shards[0].stream, None);
+    for (first, is_over_limit) in [(&b"PING\r\n"[..], false), (&heartbeats[..], false), (b"PING\r\n", true)] {
+        let take = || sockets.files.take(attack.red.tenant, 1).filter(|_| is_over_limit);
+        let _all = Vec::from_iter(std::iter::from_fn(take));
+        let mut client = TcpStream::connect(address(&attack.red)).await.unwrap();
+        client.write_all(first).await.unwrap();
+        let (way, handed) = reply();
+        loop {
+            let order = attack.orders.recv().await.unwrap();
+            if let Order::Offer(_, accepted) = order {
+                break accepted.send(way);
+            }
+            attack.kept.push(order);
+        }
+        let socket = handed.await.unwrap().socket.take().unwrap();
+        until(async || {
+            (&socket)
+                .write(b"x")
+                .is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+        })
+        .await;
+        until(async || {
+            client
+                .try_write(b"x")
+                .is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock)
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_compiler_counts_for_its_tenant_and_leaves_nothing_behind() {
+    let mut attack = Attack::begin().await;
+    let started = attack.ask(|reply| Notice::StartCompiler(0, reply)).await;
+    let started = started.unwrap().unwrap();
+    assert_eq!(attack.measure(Vec::new()).await[0].memory_bytes, started.memory_bytes);
+    let (status, ended) = reply();
+    started.end.send(status);
+    ended.await.unwrap();
+    assert_eq!(started.socket.take().unwrap().read(&mut [0]).unwrap(), 0);
+    assert_eq!(attack.measure(Vec::new()).await[0].memory_bytes, 0);
 }
 
 #[tokio::test]
@@ -586,4 +751,55 @@ async fn a_tenant_that_sends_nonsense_is_started_again() {
     })
     .await;
     assert_eq!(attack.node.tenants.restarts()[0].counts, [1, 0, 0]);
+}
+
+#[tokio::test]
+async fn a_tenant_can_append_no_more_at_once_than_a_pipeline_does() {
+    let attack = Attack::begin().await;
+    let stream = attack.red.shards[0].stream;
+    attack.create().await;
+    let own = fence(stream, Epoch::NONE, NODE, None);
+    attack.call(|reply| LogCall::Fence(own, reply)).await.unwrap().unwrap();
+    let (bytes, records) = (tenure_ownership::APPEND_BYTES_MAX, tenure_log::APPEND_RECORDS_MAX);
+    for (records, each_bytes, is_taken) in [
+        (1, bytes + 9, true),
+        (records, bytes / records, true),
+        (1, 2 * bytes, false),
+    ] {
+        let mut append = attack.append(stream, vec![0; each_bytes]).await;
+        append.records = vec![append.records[0].clone(); records];
+        let answer = attack.call(|reply| LogCall::Append(append, reply)).await;
+        assert_eq!(answer.is_some(), is_taken, "{records} records of {each_bytes} bytes");
+    }
+}
+
+#[tokio::test]
+async fn all_workers_of_a_tenant_share_one_limit_of_calls_to_the_log() {
+    let mut attack = Attack::with_workers(2).await;
+    let stream = attack.red.shards[0].stream;
+    attack.log.mute(stream.group());
+    let ask = |_| {
+        let (reply, answer) = reply();
+        attack.calls.send(LogCall::Describe(stream, reply));
+        answer
+    };
+    let _answers = Vec::from_iter((0..512).map(ask));
+    let (second, mut answers) = tenure_channel::open::<_, ()>(attack.more_logs.remove(0).take().unwrap(), Trust::Full);
+    tokio::spawn(async move { answers.next().await });
+    for calls in [&attack.calls, &second] {
+        let (reply, answer) = reply();
+        calls.send(LogCall::Create(Create::new(stream, attack.red.tenant), reply));
+        assert_eq!(answer.await, Some(Err(tenure_log::Unknown::Busy.into())));
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_fences_only_with_the_lease_of_its_node() {
+    let attack = Attack::begin().await;
+    attack.create().await;
+    for lease in [LeaseLength::from_millis(1).unwrap(), LEASE] {
+        let own = fence(attack.red.shards[0].stream, Epoch::NONE, NODE, None);
+        let fenced = attack.call(|reply| LogCall::Fence(Fence { lease, ..own }, reply));
+        assert_eq!(fenced.await.is_some(), lease == LEASE);
+    }
 }

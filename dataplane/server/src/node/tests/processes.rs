@@ -67,7 +67,8 @@ impl Launcher for Watching {
     fn queued_bytes(&self) -> HashMap<u64, u64> {
         let files = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
         let files = files.flat_map(|file| std::fs::metadata(file.path()));
-        let bytes = self.socket_memory().used_bytes;
+        // Far less than the excess, so that all are reset, also those for heartbeats.
+        let bytes = self.socket_memory().used_bytes / 1024;
         files.map(|file| (file.ino(), bytes)).collect()
     }
 }

@@ -65,6 +65,7 @@ impl FixedCluster {
             clusters: vec![self.to_wire(&shards, authority)],
             gateway: None,
             is_fixed: true,
+            awaited: Vec::new(),
         };
         for node in nodes {
             let mut file = DesiredFile::open(&data.data_dir(node).unwrap()).unwrap();
