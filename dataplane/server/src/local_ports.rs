@@ -42,10 +42,10 @@ pub struct PortSettings {
 }
 
 impl Default for PortSettings {
-    /// Returns the defaults of Linux.
+    /// Returns the defaults of Linux: the even ports of its range.
     fn default() -> Self {
         Self {
-            count: 28_232,
+            count: 14_116,
             reuse: 2,
         }
     }

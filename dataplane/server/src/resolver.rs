@@ -1,6 +1,7 @@
 //! Connections to nodes that have DNS names.
 //! Guarantees that a client waits for DNS only if a name was never resolved, and that the last answer is used while DNS fails. A name has
 //! at most one lookup at a time, however many clients connect. A new answer ends the attempts with the old one.
+//! A socket is reset when it is dropped, also during its connect, so that its local port is free at once.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tenure_types::{Address, Host};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::warn;
@@ -57,14 +58,14 @@ impl Resolver {
     /// Connects with the first address of the host that accepts. The caller sets the timeout.
     pub(crate) async fn connect(&self, address: &Address) -> io::Result<TcpStream> {
         let mut answers = match &address.host {
-            Host::Ip(ip) => return TcpStream::connect((*ip, address.port)).await,
+            Host::Ip(ip) => return connect_any(&[SocketAddr::new(*ip, address.port)]).await,
             Host::Name(name) => self.resolve(name),
         };
         loop {
             let ips = answers.borrow_and_update().ips.clone();
             let sockets = Vec::from_iter(ips.iter().flatten().map(|ip| SocketAddr::new(*ip, address.port)));
             tokio::select! {
-                connected = TcpStream::connect(&sockets[..]), if ips.is_some() => return connected,
+                connected = connect_any(&sockets), if ips.is_some() => return connected,
                 Ok(()) = answers.changed() => {}
                 else => return Err(io::ErrorKind::NotFound.into()),
             }
@@ -107,6 +108,26 @@ impl Answer {
     }
 }
 
+/// Connects with the first address that accepts.
+async fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    let connect = async |address: SocketAddr| {
+        let socket = match address {
+            SocketAddr::V4(_) => TcpSocket::new_v4(),
+            SocketAddr::V6(_) => TcpSocket::new_v6(),
+        }?;
+        socket.set_zero_linger()?;
+        socket.connect(address).await
+    };
+    let mut connected = Err(io::ErrorKind::NotFound.into());
+    for address in addresses {
+        connected = connect(*address).await;
+        if connected.is_ok() {
+            break;
+        }
+    }
+    connected
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
@@ -114,6 +135,18 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_connect_that_is_given_up_ends_with_a_reset() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addresses = [listener.local_addr().unwrap()];
+        let mut connecting = Box::pin(connect_any(&addresses));
+        assert!(futures::poll!(&mut connecting).is_pending());
+        let (mut accepted, _) = listener.accept().await.unwrap();
+        drop(connecting);
+        let end = tokio::io::AsyncReadExt::read_u8(&mut accepted).await.unwrap_err();
+        assert_eq!(end.kind(), io::ErrorKind::ConnectionReset);
+    }
 
     #[tokio::test]
     async fn clients_use_the_last_answer_while_dns_is_slow_or_fails_and_then_the_new_one() {

@@ -125,7 +125,7 @@ impl DataNodes {
                 profile: options.profile,
                 reply_deadline_millis: options.reply_deadline_millis,
                 // All nodes connect from one address.
-                local_ports: crate::port::ephemeral().len().div_ceil(options.count.into()),
+                local_ports: crate::port::ephemeral().len().div_ceil(2 * usize::from(options.count)),
                 log: log_section(&log.addresses()),
                 identity,
                 metrics: nodes.metrics_section(node),

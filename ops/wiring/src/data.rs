@@ -214,7 +214,8 @@ fn local_ports(count: Option<NonZeroU16>) -> PortSettings {
     };
     let defaults = PortSettings::default();
     let of_kernel = match read("ip_local_port_range")[..] {
-        [first, last] => (first..=last).len(),
+        // Linux takes an odd port only after it has tried all even ones, which blocks the thread for milliseconds in each connect.
+        [first, last] => (first..=last).len() / 2,
         _ => defaults.count,
     };
     PortSettings {

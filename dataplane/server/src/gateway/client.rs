@@ -9,7 +9,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use socket2::SockRef;
 use tenure_lobby::Closer;
 use tenure_preface::Hello;
 use tenure_tenant::forwarded::{ACCEPTED, Forwarded, Purpose};
@@ -244,7 +243,6 @@ impl Arrived {
         if replica.read_u8().await? != ACCEPTED {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        SockRef::from(&replica).set_linger(None)?;
         // After a failure a part may have arrived, so nothing is repeated. The pipes find the error.
         let _ = replica.write_all(late).await;
         Ok(Reached::Remote(replica, port))

@@ -88,7 +88,6 @@ impl Origin {
         }
         let mut socket = connected?;
         set_options(&socket)?;
-        SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
         SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
         let header = self.header(replica, stream, forwarded);
         // In one piece, see `read_header`.

@@ -68,15 +68,11 @@ enum Phase {
 }
 
 impl Pipes<TcpStream> {
-    /// Prepares the close of the socket to the primary. Returns its local address if that stays in TIME-WAIT: this side has ended the connection
-    /// first, and the primary has followed without a reset. One that the primary hasn't ended yet is reset.
+    /// Returns the local address of the socket to the primary if that stays in TIME-WAIT: this side has ended the connection first, and the
+    /// primary has followed without a reset. A connection that both haven't ended is reset when it is dropped.
     pub(super) fn waits_at(&self) -> Option<IpAddr> {
-        if self.is_ended_by_primary && !self.replies.has_lost_receiver {
-            return None;
-        }
         // The kernel forgets the peer when both sides have ended.
-        if self.primary.peer_addr().is_ok() {
-            let _ = self.primary.set_zero_linger();
+        if self.is_ended_by_primary && !self.replies.has_lost_receiver || self.primary.peer_addr().is_ok() {
             return None;
         }
         let is_reset = self.replies.has_lost_sender || !matches!(self.primary.take_error(), Ok(None));

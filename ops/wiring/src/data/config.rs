@@ -98,7 +98,7 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(super) cgroup: bool,
     /// Number of local ports that the node may use to forward clients to one port of another node. Set it if several nodes share an IP
-    /// address. Default and maximum: all of `net.ipv4.ip_local_port_range`. Since 0.2.
+    /// address. Default and maximum: half of `net.ipv4.ip_local_port_range`. Since 0.2.
     pub(super) local_ports: Option<NonZeroU16>,
     /// Test that takes the processes of tenants over. The key exists only in debug builds.
     #[cfg(debug_assertions)]
