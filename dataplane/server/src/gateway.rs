@@ -16,6 +16,7 @@ mod destinations;
 mod heartbeat;
 pub(crate) mod hello;
 mod lanes;
+mod newcomers;
 mod origin;
 mod pipes;
 mod rotation;

@@ -9,7 +9,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_lobby::Closer;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tenure_lobby::{Closer, Network};
 use tenure_preface::Hello;
 use tenure_tenant::forwarded::{ACCEPTED, Forwarded, Purpose};
 use tenure_types::{NodeId, StreamId, TenantId};
@@ -20,11 +22,15 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::counters::{Counters, Refusal};
 use super::destinations::{Destination, Destinations, Location};
 use super::heartbeat::Heartbeat;
+use super::newcomers::Displaced;
 use super::origin::Origin;
 use super::route::{Reached, Route};
 use crate::layout::ReplicaLayout;
 use crate::local_ports::NOBODY;
 use crate::sockets::Sockets;
+
+/// Maximum number of times that a client tries to get files and a port. A flood may take the room that was made for it.
+const ATTEMPTS_MAX: usize = 8;
 
 /// Maximum time that a client waits for the first answer of a primary. A failover takes a few seconds.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,9 +65,10 @@ pub(super) struct Arrived {
 }
 
 /// Client that is connected with its primary.
-#[derive(Debug)]
 pub(super) struct Connected {
     route: Route,
+    /// Resolves when this node ends the connection: for another client, or for its drain.
+    cut: BoxFuture<'static, Option<Displaced>>,
     node: NodeId,
     is_reader: bool,
     /// Location at the time when the replica was reached.
@@ -91,16 +98,24 @@ impl Arrived {
         counters: &Counters,
     ) -> Result<Connected, Refusal> {
         let is_reader = self.addresses.purpose == Purpose::Reader;
-        let files = sockets.files.take(self.destination.tenant, FILES);
-        let reached = match files {
-            None => Err(Unreached::OverLimit),
-            Some(files) => tokio::select! {
-                reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached.unwrap_or(Err(Unreached::NoPrimary)),
-                () = all.outdated(&self.destination), if !is_reader => Err(Unreached::NoPrimary),
-                () = all.cut_off(ATTEMPT_TIMEOUT) => Err(Unreached::NoPrimary),
-                () = self.left() => Err(Unreached::Gone),
+        let (tenant, source) = (self.destination.tenant, Network::from(self.addresses.client.ip()));
+        let mut attempts_left = ATTEMPTS_MAX;
+        let reached = loop {
+            let reached = match sockets.files.take(tenant, FILES) {
+                None => Err(Unreached::OverLimit),
+                Some(files) => tokio::select! {
+                    reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached.unwrap_or(Err(Unreached::NoPrimary)),
+                    () = all.outdated(&self.destination), if !is_reader => Err(Unreached::NoPrimary),
+                    () = all.cut_off(ATTEMPT_TIMEOUT) => Err(Unreached::NoPrimary),
+                    () = self.left() => Err(Unreached::Gone),
+                }
+                .map(|reached| (reached, files)),
+            };
+            attempts_left -= 1;
+            let may_retry = attempts_left > 0 && matches!(reached, Err(Unreached::OverLimit));
+            if !may_retry || !origin.newcomers.make_room(tenant, source).await {
+                break reached;
             }
-            .map(|reached| (reached, files)),
         };
         let ((known, replica, primary), files) = match reached {
             Ok(reached) => reached,
@@ -115,7 +130,16 @@ impl Arrived {
             }
         };
         let (heartbeats, stream) = (&self.destination.heartbeats, known.stream);
+        let (node, is_copied) = (Arc::clone(origin), matches!(primary, Reached::Remote(..)));
+        let cut = async move {
+            tokio::select! {
+                // The lobby of this node has the strangers at its own replicas.
+                Some(displaced) = node.newcomers.stay(tenant, source), if is_copied => Some(displaced),
+                () = node.overdue() => None,
+            }
+        };
         Ok(Connected {
+            cut: cut.boxed(),
             is_reader,
             route: Route::new(
                 self.socket,
@@ -269,11 +293,18 @@ impl Connected {
                 true => !now.exists_for(true),
                 false => !now.may_be_on(node) && !now.may_sleep_unchanged_since(known),
             };
+            let mut displaced = None;
             tokio::select! {
                 () = self.route.forward(&counters) => {}
                 () = self.heartbeat.lost(is_reader) => self.destination.rotation.note_silent(node),
                 _ = location.wait_for(must_end) => {}
+                cut = &mut self.cut => displaced = cut,
             }
+            if displaced.is_some() {
+                return drop(self);
+            }
+            // Nobody may wait for this connection to be displaced.
+            self.cut = std::future::pending().boxed();
             // Boxed, so that the task stays small until now.
             Box::pin(self.end(&counters)).await;
         }

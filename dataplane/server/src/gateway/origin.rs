@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::newcomers::Newcomers;
 use crate::entrances::{Accepted, Entrances};
 use crate::layout::ReplicaLayout;
 use crate::local_ports::LocalPorts;
@@ -29,6 +30,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// the replica hardly reads.
 const UNSENT_BYTES_MAX: u32 = 64 << 10;
 
+/// Time in which replicas have to send away the clients of a node that is drained. A tenant can keep its own from doing so.
+const SEND_AWAY_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Identity and state of this node, as replicas see them.
 #[derive(Debug)]
 pub(crate) struct Origin {
@@ -40,6 +44,7 @@ pub(crate) struct Origin {
     entrances: Entrances,
     resolver: Resolver,
     pub(super) local_ports: Arc<LocalPorts>,
+    pub(super) newcomers: Newcomers,
     suspects: Mutex<BTreeMap<NodeId, ReplicaLayout>>,
     is_stopping: watch::Sender<bool>,
 }
@@ -61,6 +66,7 @@ impl Origin {
             entrances,
             resolver: Resolver::default(),
             local_ports,
+            newcomers: Newcomers::default(),
             suspects: Mutex::default(),
             is_stopping: watch::Sender::new(false),
         }
@@ -147,6 +153,14 @@ impl Origin {
 
     pub(super) fn is_stopping(&self) -> bool {
         *self.is_stopping.borrow()
+    }
+
+    /// Resolves when the node has been stopping for so long that its clients should be gone.
+    pub(super) async fn overdue(&self) {
+        let mut is_stopping = self.is_stopping.subscribe();
+        while is_stopping.wait_for(|is| *is).await.is_ok()
+            && timeout(SEND_AWAY_TIMEOUT, is_stopping.changed()).await.is_ok()
+        {}
     }
 
     /// Waits for this time, or until the node stops or resumes forwarding.

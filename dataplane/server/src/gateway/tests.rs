@@ -323,6 +323,40 @@ async fn a_tenant_leaves_local_ports_for_others_also_by_the_connections_that_it_
     assert_eq!(connect(&world).await.2, Purpose::Primary);
 }
 
+#[tokio::test]
+async fn new_connections_of_one_address_keep_no_other_address_from_a_tenant_at_its_limit() {
+    let world = World::with(false, PortSettings { count: 32, reuse: 0 }).await;
+    world.fence_for(1, 0).await;
+    let mut flood = Vec::new();
+    for _ in 0..24 {
+        let mut client = world.connect().await;
+        client.send("PING").await;
+        flood.push((client, world.accept(1, b"PING").await));
+    }
+    until(|| world.gateway.counters().connections() == 24).await;
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+    let mut client = Peer(socket.connect(world.address).await.unwrap());
+    client.send("PING").await;
+    let _primary = world.accept(1, b"PING").await;
+    flood[0].0.expect_end().await;
+    assert_eq!(world.refused(Refusal::Limit), 0);
+}
+
+#[tokio::test]
+async fn the_clients_of_a_drained_node_are_overdue_unless_the_drain_is_cancelled_in_time() {
+    let world = World::new().await;
+    world.fence_for(1, 0).await;
+    let origin = &world.gateway.forwarding.origin;
+    tokio::time::pause();
+    let mut overdue = Box::pin(origin.overdue());
+    for is_stopping in [false, true, false, true] {
+        origin.set_stopping(is_stopping);
+        assert!(timeout(Duration::from_secs(10), &mut overdue).await.is_err());
+    }
+    timeout(Duration::from_secs(10), overdue).await.unwrap();
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_client_waits_for_a_primary_but_not_for_ever() {
     let world = World::new().await;
