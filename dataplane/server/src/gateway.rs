@@ -27,7 +27,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -37,13 +37,14 @@ use tenure_lobby::{Closer, Lobby, Seat};
 use tenure_tenant::forwarded::{Forwarded, MOVE_TIMEOUT, Purpose};
 use tenure_tenant::observe::Watchers;
 use tenure_tenant::sockets::{BACKLOG, canonical, pause_after, set_options};
-use tenure_types::{GroupId, StreamId};
+use tenure_types::{GroupId, StreamId, TenantId};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
+pub(crate) use self::client::ATTEMPTS_MAX;
 pub(crate) use self::counters::{Counters, Refusal};
 
 use self::client::{Arrived, GRACE};
@@ -156,6 +157,12 @@ impl Gateway {
     /// Returns the stream to which the name of a cluster leads.
     pub(crate) fn stream_named(&self, server_name: &str) -> Option<StreamId> {
         self.forwarding.destinations.stream_named(server_name)
+    }
+
+    /// Ends a forwarded connection of a tenant that may be a stranger's, for a client from `source`. Resolves to whether it did.
+    pub(crate) fn make_room(&self, tenant: TenantId, source: IpAddr) -> impl Future<Output = bool> + use<> {
+        let origin = Arc::clone(&self.forwarding.origin);
+        async move { origin.newcomers.make_room(tenant, source.into()).await }
     }
 
     /// Returns the host of the URLs, with one of their ports.

@@ -30,7 +30,7 @@ use crate::local_ports::NOBODY;
 use crate::sockets::Sockets;
 
 /// Maximum number of times that a client tries to get files and a port. A flood may take the room that was made for it.
-const ATTEMPTS_MAX: usize = 8;
+pub(crate) const ATTEMPTS_MAX: usize = 8;
 
 /// Maximum time that a client waits for the first answer of a primary. A failover takes a few seconds.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,7 +3,7 @@
 //! decrypted on the way. No tenant gets a port, or a key with which nodes sign headers.
 
 use std::io;
-use std::net::{self, SocketAddr};
+use std::net::{self, IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 
 use socket2::SockRef;
@@ -11,7 +11,7 @@ use tenure_lobby::{Lobby, Replayed, Seat};
 use tenure_tenant::forwarded::{ACCEPTED, Forwarded, Header, Purpose, read_header};
 use tenure_tenant::messages::{Offer, Platform};
 use tenure_tenant::sockets::{BACKLOG, HANDSHAKE_TIMEOUT, HEADER_TIMEOUT, pause_after, prepared};
-use tenure_types::StreamId;
+use tenure_types::{StreamId, TenantId};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::hosted::Surroundings;
 use crate::entrances::{Accepted, Entrances};
-use crate::gateway::{Gateway, hello};
+use crate::gateway::{ATTEMPTS_MAX, Gateway, hello};
 use crate::pool::Share;
 use crate::sockets::Sockets;
 use crate::task::Task;
@@ -134,18 +134,16 @@ impl Router {
             let is_client =
                 header.is_none_or(|header| header.forwarded.is_some() || header == Header::naming(header.stream));
             let tenant = self.entrances.tenant_of(stream).filter(|_| is_client);
-            let file = tenant.and_then(|tenant| self.sockets.files.take(tenant, 1));
-            let purpose = if is_client && file.is_none() {
-                Purpose::OverLimit
-            } else {
-                addresses.purpose
-            };
-            let offer = Offer {
+            let mut offer = Offer {
                 stream,
                 header,
                 sender,
-                addresses: Forwarded { purpose, ..addresses },
+                addresses,
             };
+            let file = async { self.take_file(tenant?, offer.source()).await }.await;
+            if is_client && file.is_none() {
+                offer.addresses.purpose = Purpose::OverLimit;
+            }
             self.lobby.reseat(seat, offer.source(), stream.to_bits());
             match self.entrances.offer(offer).await {
                 Some(replica) => {
@@ -160,6 +158,18 @@ impl Router {
             }
         }
         None
+    }
+
+    /// Takes a file for a client. The strangers that this node forwards may have to make room for it.
+    async fn take_file(&self, tenant: TenantId, source: IpAddr) -> Option<Share> {
+        for _ in 1..ATTEMPTS_MAX {
+            if let Some(file) = self.sockets.files.take(tenant, 1) {
+                return Some(file);
+            }
+            let making_room = self.gateway.upgrade()?.make_room(tenant, source);
+            making_room.await.then_some(())?;
+        }
+        self.sockets.files.take(tenant, 1)
     }
 }
 
