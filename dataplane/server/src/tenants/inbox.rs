@@ -231,7 +231,7 @@ impl Inbox {
             }
             Notice::Dormant(mut report) => {
                 if let Some(granted) = known.replicas.get(&report.stream) {
-                    // It has no keys, and this report outlasts the process.
+                    // A dormant replica holds no keys. A false claim would stay after the process has ended.
                     report.memory_bytes = 0;
                     services
                         .reports
