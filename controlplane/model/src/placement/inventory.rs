@@ -10,6 +10,9 @@ use crate::{
     Shard, ShardId, TenantKey, World, quota_use,
 };
 
+/// Number of a node's ports that a tenant may keep for old addresses even if the node has few. Enough for a resharding of a large cluster.
+const PORT_SHARE_MIN: u64 = 64;
+
 /// Resources of all nodes, as input for placement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inventory {
@@ -71,8 +74,8 @@ struct RetiredPort {
     since: WallTime,
     /// Number of further ports that the quota of the tenant allows.
     quota_left: u64,
-    /// Number of ports of one node from which the tenant reuses these before free ones: half of its quota.
-    node_share: u64,
+    /// Quota of the tenant for ports.
+    quota: u64,
 }
 
 /// Whether a node accepts new shards.
@@ -138,7 +141,7 @@ impl Allocation {
                     shard: shard.id,
                     since: replica.since,
                     quota_left: 0,
-                    node_share: 0,
+                    quota: 0,
                 }),
                 tenant: Some(cluster.tenant),
                 bytes: world.excess_bytes(shard, replica.node),
@@ -189,11 +192,11 @@ impl Inventory {
             .iter_mut()
             .flat_map(|node| node.ports_retired.values_mut())
         {
-            (retired.quota_left, retired.node_share) = *quotas.entry(retired.tenant).or_insert_with(|| {
+            (retired.quota_left, retired.quota) = *quotas.entry(retired.tenant).or_insert_with(|| {
                 let ports = world
                     .tenant(retired.tenant)
                     .map(|tenant| quota_use(world, &[], tenant, Quota::Ports));
-                ports.map_or((0, 0), |ports| (ports.max.saturating_sub(ports.used), ports.max / 2))
+                ports.map_or((0, 0), |ports| (ports.max.saturating_sub(ports.used), ports.max))
             });
         }
         let dead = Vec::from_iter(world.nodes.iter().filter(|node| !alive(node)));
@@ -360,13 +363,14 @@ impl NodeResources {
     }
 
     /// Returns the ports of the tenant's retired replicas, oldest first, if `would_exceed` matches whether new ports exceed its quota or its
-    /// share of the node.
+    /// share of the node: a quarter of its ports, and at most half of the quota.
     fn retired_ports(&self, request: &PlacementRequest, would_exceed: bool) -> Vec<u16> {
         // With two for the URLs.
         let needed = u64::from(request.shards) * request.members() as u64 + 2;
         // Resting ports are taken first, so they add nothing. A node has at most one member of each shard.
         let owned = self.ports_owned.get(&request.tenant).copied().unwrap_or(0) + u64::from(request.shards);
-        let exceeds = |retired: &RetiredPort| retired.quota_left < needed || retired.node_share < owned;
+        let share = (self.port_count() as u64 / 4).max(PORT_SHARE_MIN);
+        let exceeds = |retired: &RetiredPort| retired.quota_left < needed || share.min(retired.quota / 2) < owned;
         let fits = |retired: &RetiredPort| retired.tenant == request.tenant && exceeds(retired) == would_exceed;
         let mut own = Vec::from_iter(self.ports_retired.iter().filter(|(_, retired)| fits(retired)));
         own.sort_by_key(|(_, retired)| retired.since);
@@ -377,6 +381,10 @@ impl NodeResources {
     pub(super) fn ports_for(&self, request: &PlacementRequest) -> impl Iterator<Item = u16> {
         let unused = self.old_ports(request).into_iter().chain(self.ports_free());
         unused.chain(self.retired_ports(request, false))
+    }
+
+    fn port_count(&self) -> usize {
+        self.ports.iter().map(|range| (range.first..=range.last).len()).sum()
     }
 
     /// Returns the ports that any tenant can get, in the node's order.
@@ -391,7 +399,7 @@ impl NodeResources {
 
     /// Returns the shared port if a member of this request gets it. The first such member makes a free port the shared one.
     pub(super) fn port_to_share(&self, request: &PlacementRequest) -> Option<u16> {
-        let all: usize = self.ports.iter().map(|range| (range.first..=range.last).len()).sum();
+        let all = self.port_count();
         let free = all.saturating_sub(self.ports_taken.len() + self.ports_resting.len());
         let shares = match request.port {
             PortNeed::Own => false,

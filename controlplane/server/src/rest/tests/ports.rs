@@ -244,20 +244,27 @@ async fn ports_keep_their_tenant_when_a_host_gets_another_node_or_a_node_another
 }
 
 #[tokio::test]
-async fn a_tenant_with_half_of_its_ports_on_one_node_reuses_those_of_its_retired_replicas() {
-    let mut fleet = Fleet::with_ports(20).await;
-    for at in [1, 2] {
-        let mut node = fleet.world().await.nodes[at].clone();
-        let expect = Expect::Revision(node.revision);
-        node.memory_bytes = 1;
-        fleet.put(Write::PutNode(node, expect)).await;
+async fn a_tenant_with_its_share_of_the_ports_of_a_node_reuses_those_of_its_retired_replicas() {
+    // The share is half of the quota in the first case, and follows from the node's ports in the others.
+    for (ports, ports_max, [old, new], reuses) in [
+        (20, 20, [8, 3], true),
+        (200, 800, [40, 32], true),
+        (400, 800, [40, 32], false),
+    ] {
+        let mut fleet = Fleet::with_ports(ports).await;
+        for at in [1, 2] {
+            let mut node = fleet.world().await.nodes[at].clone();
+            let expect = Expect::Revision(node.revision);
+            node.memory_bytes = 1;
+            fleet.put(Write::PutNode(node, expect)).await;
+        }
+        fleet.patch("/v1/tenants/demo", &json!({"ports_max": ports_max})).await;
+        fleet.create("shop", old, 0, 1).await;
+        fleet.reshard(1).await;
+        let before = fleet.world().await.replicas.len();
+        fleet.create("other", new, 0, 1).await;
+        assert_eq!(fleet.world().await.replicas.len() == before, reuses, "{ports} ports");
     }
-    fleet.patch("/v1/tenants/demo", &json!({"ports_max": 20})).await;
-    fleet.create("shop", 8, 0, 1).await;
-    fleet.reshard(1).await;
-    let before = fleet.world().await.replicas.len();
-    fleet.create("other", 3, 0, 1).await;
-    assert_eq!(fleet.world().await.replicas.len(), before);
 }
 
 #[tokio::test]
