@@ -8,6 +8,7 @@
 //!
 //! Leaves to the caller: deadlines, the memory of a connection, and what counts as a login.
 
+mod helpers;
 mod linger;
 mod lobby;
 mod network;
@@ -15,6 +16,7 @@ mod replayed;
 mod seat;
 mod seated;
 
+pub use helpers::on_helpers;
 pub use linger::{Closer, Lingering};
 pub use lobby::Lobby;
 pub use network::Network;

@@ -1,6 +1,8 @@
 //! Limits within the process of a tenant: its connections, the memory that these use, and that of writes on their way to the log.
 //! Guarantees a clear error, or a wait, long before the kernel would end the process. Protects no other tenant: the process does that.
 
+mod handshakes;
+
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tenure_lobby::Closer;
 use tokio::sync::Semaphore;
 
+use self::handshakes::Handshakes;
 use crate::messages::Settings;
 use crate::quota::TenantQuotas;
 
@@ -17,9 +20,6 @@ const UNCOMMITTED_BYTES_MIN: usize = 8 << 20;
 
 /// Maximum number of snapshots that one worker loads at the same time. Each load takes a thread, and a twelfth of the node's transfers.
 const LOADS_MAX: usize = 4;
-
-/// Maximum number of handshakes of one worker that wait for the node's signature. Each takes a thread.
-const HANDSHAKES_MAX: usize = 4;
 
 /// Maximum number of connections without a login that run between two looks of a worker at its sockets.
 pub(crate) const STRANGER_TURNS_MAX: usize = 16;
@@ -67,8 +67,7 @@ pub(crate) struct Budget {
     pub(crate) uncommitted_bytes: Share,
     pub(crate) excess_bytes: Share,
     pub(crate) quotas: Arc<TenantQuotas>,
-    /// Permits to run a step of a handshake.
-    pub(crate) handshakes: Arc<Semaphore>,
+    pub(crate) handshakes: Rc<Handshakes>,
     /// Permits to run a connection that has not logged in.
     pub(crate) stranger_turns: Arc<Semaphore>,
     /// Permits to load a snapshot.
@@ -180,7 +179,7 @@ impl Budget {
             uncommitted_bytes: limits.uncommitted_bytes.share(),
             excess_bytes: limits.excess_bytes.share(),
             quotas,
-            handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+            handshakes: Rc::new(Handshakes::new()),
             stranger_turns: Arc::new(Semaphore::new(STRANGER_TURNS_MAX)),
             loads: Semaphore::new(LOADS_MAX),
             reload_checks: Semaphore::new(1),

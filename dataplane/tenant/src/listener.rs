@@ -19,18 +19,17 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{self, Poll, Wake};
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use rustls::ServerConfig;
 use rustls_pki_types::CertificateDer;
-use tenure_lobby::{Closer, Lingering, Replayed, Seat};
+use tenure_lobby::{Closer, Lingering, Network, Replayed, Seat};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, watch};
-use tokio::task::{JoinError, JoinSet, spawn_blocking};
+use tokio::sync::watch;
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -152,16 +151,6 @@ async fn refuse(mut stream: impl AsyncWrite + Unpin, arrival: Arrival, error: St
         stream.shutdown().await
     };
     arrival.seat.unless_evicted(timeout(REFUSAL_TIMEOUT, sending)).await;
-}
-
-/// Waker of a handshake that waits for its client.
-#[derive(Default)]
-struct Woken(Notify);
-
-impl Wake for Woken {
-    fn wake(self: Arc<Self>) {
-        self.0.notify_one();
-    }
 }
 
 /// Tasks of a listener. `None` as a result: the connection has ended.
@@ -380,28 +369,25 @@ impl Listener {
         Some(())
     }
 
-    /// Runs a handshake on helper threads, because it blocks until the node has signed. It holds none while it waits for the client.
-    async fn on_helpers<T: Send + 'static>(&self, mut handshake: BoxFuture<'static, T>) -> Result<T, JoinError> {
-        let (permits, woken) = (
-            Arc::clone(&self.replica.get().services.budget.handshakes),
-            Arc::<Woken>::default(),
-        );
-        loop {
-            let (permit, waker) = (Arc::clone(&permits).acquire_owned().await, Arc::clone(&woken).into());
-            let step = move || {
-                let poll = || handshake.poll_unpin(&mut task::Context::from_waker(&waker));
-                let (polled, _permit) = (with_processor_time(poll), permit);
-                (polled, handshake)
-            };
-            let ((polled, took), rest) = spawn_blocking(step).await?;
+    /// Runs a handshake on helper threads, because it blocks until the node has signed.
+    async fn on_helpers<T: Send + 'static>(
+        &self,
+        source: Network,
+        handshake: BoxFuture<'static, T>,
+    ) -> Result<T, JoinError> {
+        let permits = &*Rc::clone(&self.replica.get().services.budget.handshakes);
+        let turn = || async move {
+            let permit = permits.turn(source).await;
+            move |step: &mut dyn FnMut()| {
+                let _permit = permit;
+                with_processor_time(step).1
+            }
+        };
+        let note = |took: Duration| {
             let nanos = u64::try_from(took.as_nanos()).unwrap_or(0);
             self.replica.get().services.meter.stranger_nanos.add(nanos);
-            if let Poll::Ready(done) = polled {
-                return Ok(done);
-            }
-            handshake = rest;
-            woken.0.notified().await;
-        }
+        };
+        tenure_lobby::on_helpers(handshake, turn, note).await
     }
 
     async fn handshake(
@@ -413,7 +399,7 @@ impl Listener {
         let (address, local_address) = (arrival.address, arrival.local_address);
         let handshake = TlsAcceptor::from(Arc::clone(&config)).accept(socket).boxed();
         let accepting = async {
-            let stream = self.on_helpers(handshake).await??;
+            let stream = self.on_helpers(address.ip().into(), handshake).await??;
             let session = stream.get_ref().1;
             arrival.server_name = session.server_name().map(str::to_owned);
             arrival.certificate = session.peer_certificates().and_then(<[_]>::first).cloned();

@@ -15,14 +15,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{BoxStream, Stream, StreamExt};
 use hyper_util::rt::TokioIo;
 use tenure_identity::{Credentials, Incoming, Name};
-use tenure_lobby::Seated;
+use tenure_lobby::{Seated, on_helpers};
 use tenure_types::{NodeId, NodeRole};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Server};
 
@@ -49,6 +50,9 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout of a handshake, at both ends. Far above what a busy machine needs: it only closes connections that never authenticate.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Number of threads that handshakes use at once. A flood can keep them busy.
+const HANDSHAKE_THREADS: usize = 1;
 
 /// Maximum number of incoming connections that have not authenticated. Strangers must not use up the files that the log needs.
 pub(crate) const HANDSHAKES_MAX: usize = 1024;
@@ -237,9 +241,15 @@ impl Transport {
         let Some(credentials) = self.credentials.clone() else {
             return arrivals.map(|arrival| Ok(Accepted(arrival.stream, None))).boxed();
         };
-        let handshake = async |credentials: Credentials, Seated { stream, seat }: Arrival| {
-            let accepting = tokio::time::timeout(HANDSHAKE_TIMEOUT, credentials.accept(stream));
-            match seat.unless_evicted(accepting).await?.ok()? {
+        let handshake = async |credentials: Credentials, turns: Arc<Semaphore>, Seated { stream, seat }: Arrival| {
+            let turn = || {
+                let permit = Arc::clone(&turns).acquire_owned();
+                permit.map(|permit| move |step: &mut dyn FnMut()| (step(), drop(permit)))
+            };
+            // On the thread of Raft, a flood of them would cost a leader its office.
+            let accepting = on_helpers(Box::pin(async move { credentials.accept(stream).await }), turn, drop);
+            let accepting = tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting);
+            match seat.unless_evicted(accepting).await?.ok()?.ok()? {
                 Ok(Incoming::Secured(stream)) => Some((stream.peer(), stream)),
                 Ok(Incoming::Enrolling(_)) => None,
                 Err(error) => {
@@ -249,7 +259,9 @@ impl Transport {
             }
         };
         // The lobby limits their number.
-        let handshakes = arrivals.map(move |arrival| tokio::spawn(handshake(credentials.clone(), arrival)));
+        let turns = Arc::new(Semaphore::new(HANDSHAKE_THREADS));
+        let handshakes =
+            arrivals.map(move |arrival| tokio::spawn(handshake(credentials.clone(), Arc::clone(&turns), arrival)));
         let secured = handshakes
             .buffer_unordered(usize::MAX)
             .filter_map(|done| std::future::ready(done.ok().flatten()));
