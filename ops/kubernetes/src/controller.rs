@@ -17,7 +17,7 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::{ByteString, jiff};
-use kube::api::{DynamicObject, ObjectMeta, Patch, PatchParams, PostParams};
+use kube::api::{ObjectMeta, Patch, PatchParams, PostParams};
 use kube::runtime::controller::{Action, Config};
 use kube::runtime::{Controller, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
@@ -31,7 +31,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use crate::platform::{self, Platform};
-use crate::resource::{DeletionPolicy, Endpoint, Spec, capitalized, in_own_terms, kind};
+use crate::resource::{DeletionPolicy, Endpoint, Object, Spec, capitalized, in_own_terms, kind};
 use crate::status::{Obstacle, Status, has_failed, is_managed};
 
 /// Name of the controller in the objects that it writes.
@@ -91,7 +91,7 @@ struct Context {
 /// Check of one resource.
 struct Check<'a> {
     context: &'a Context,
-    object: &'a DynamicObject,
+    object: &'a Object,
     name: String,
     namespace: String,
     status: Status,
@@ -156,7 +156,7 @@ async fn follow_ca(context: &Context, name: &str, metrics_secret: &str) -> Infal
     }
 }
 
-async fn reconcile(object: Arc<DynamicObject>, context: Arc<Context>) -> kube::Result<Action> {
+async fn reconcile(object: Arc<Object>, context: Arc<Context>) -> kube::Result<Action> {
     if context
         .rates
         .check_key(&object.namespace().unwrap_or_default())
@@ -165,7 +165,7 @@ async fn reconcile(object: Arc<DynamicObject>, context: Arc<Context>) -> kube::R
         // At random, so that no resource is always the one that has to wait.
         return Ok(Action::requeue(PROGRESS_INTERVAL.mul_f32(rand::random_range(0.5..1.5))));
     }
-    let before = Status::deserialize(&object.data["status"]).unwrap_or_default();
+    let before = Status::deserialize(&object.status).unwrap_or_default();
     let mut check = Check {
         context: &context,
         object: &object,
@@ -211,14 +211,14 @@ async fn reconcile(object: Arc<DynamicObject>, context: Arc<Context>) -> kube::R
     }))
 }
 
-fn retry(object: Arc<DynamicObject>, error: &kube::Error, _: Arc<Context>) -> Action {
+fn retry(object: Arc<Object>, error: &kube::Error, _: Arc<Context>) -> Action {
     warn!(namespace = object.namespace(), name = object.name_any(), %error, "could not write the status");
     Action::requeue(PROGRESS_INTERVAL)
 }
 
 impl Check<'_> {
     async fn run(&mut self) -> Result<(), Obstacle> {
-        let spec = Option::<Spec>::deserialize(&self.object.data["spec"])
+        let spec = Option::<Spec>::deserialize(&self.object.spec)
             .map_err(invalid)?
             .unwrap_or_default();
         let deletes = spec.deletion_policy == DeletionPolicy::Delete;
@@ -516,7 +516,7 @@ impl Check<'_> {
         Api::namespaced(self.context.client.clone(), &self.namespace)
     }
 
-    fn resources(&self) -> Api<DynamicObject> {
+    fn resources(&self) -> Api<Object> {
         Api::namespaced_with(self.context.client.clone(), &self.namespace, &kind())
     }
 }

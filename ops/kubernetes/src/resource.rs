@@ -1,11 +1,16 @@
 //! The resource `TenureCluster`: its specification, and the request and the Secret that follow from it.
 //! The definition for Kubernetes is `templates/crd.yaml` of the chart. The control plane has the defaults, and checks the limits.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use kube::api::{ApiResource, GroupVersionKind};
-use serde::Deserialize;
+use kube::Resource;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ObjectMeta};
+use kube::core::DynamicResourceScope;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 use tenure_admin::{Cluster, ClusterSettings, CreateCluster, FieldError, Problem, Restore, percent_encoded};
 use tenure_types::ClusterMode;
 
@@ -60,6 +65,58 @@ pub(crate) fn capitalized(word: &str) -> String {
 /// Returns the type of the resource.
 pub(crate) fn kind() -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk("tenure.dev", "v1alpha1", "TenureCluster"))
+}
+
+/// A `TenureCluster`, without its managed fields. Those can be nested too deeply to be parsed, and one such resource would fail the list of all
+/// namespaces.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Object {
+    #[serde(deserialize_with = "without_managed_fields")]
+    pub(crate) metadata: ObjectMeta,
+    #[serde(default)]
+    pub(crate) spec: Value,
+    #[serde(default)]
+    pub(crate) status: Value,
+}
+
+impl Resource for Object {
+    type DynamicType = ApiResource;
+    type Scope = DynamicResourceScope;
+
+    fn kind(kind: &ApiResource) -> Cow<'_, str> {
+        DynamicObject::kind(kind)
+    }
+
+    fn group(kind: &ApiResource) -> Cow<'_, str> {
+        DynamicObject::group(kind)
+    }
+
+    fn version(kind: &ApiResource) -> Cow<'_, str> {
+        DynamicObject::version(kind)
+    }
+
+    fn plural(kind: &ApiResource) -> Cow<'_, str> {
+        DynamicObject::plural(kind)
+    }
+
+    fn meta(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+
+    fn meta_mut(&mut self) -> &mut ObjectMeta {
+        &mut self.metadata
+    }
+}
+
+fn without_managed_fields<'de, D: Deserializer<'de>>(from: D) -> Result<ObjectMeta, D::Error> {
+    #[derive(Deserialize)]
+    struct Metadata {
+        #[serde(default, rename = "managedFields")]
+        _skipped: IgnoredAny,
+        #[serde(flatten)]
+        rest: ObjectMeta,
+    }
+    Metadata::deserialize(from).map(|metadata| metadata.rest)
 }
 
 /// Specification of a cluster.
@@ -223,7 +280,18 @@ mod tests {
 
     use super::*;
 
-    fn request(spec: serde_json::Value) -> Result<CreateCluster> {
+    #[test]
+    fn managed_fields_of_any_depth_fail_neither_a_list_nor_an_event() {
+        let deep = format!("{}{{}}{}", r#"{"f:a":"#.repeat(500), "}".repeat(500));
+        let object = format!(r#"{{"metadata":{{"name":"a","generation":3,"managedFields":[{{"fieldsV1":{deep}}}]}}}}"#);
+        let list = format!(r#"{{"apiVersion":"v1","kind":"List","metadata":{{}},"items":[{object}]}}"#);
+        let list: kube::api::ObjectList<Object> = serde_json::from_str(&list).unwrap();
+        assert_eq!(list.items[0].metadata.generation, Some(3));
+        let event = format!(r#"{{"type":"ADDED","object":{object}}}"#);
+        serde_json::from_str::<kube::api::WatchEvent<Object>>(&event).unwrap();
+    }
+
+    fn request(spec: Value) -> Result<CreateCluster> {
         serde_json::from_value::<Spec>(spec)?.request("shop", "secret", None)
     }
 
