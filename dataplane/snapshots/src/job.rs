@@ -2,7 +2,7 @@
 //! Guarantees that a job ends: at its deadline, when its order is withdrawn, or when it is an import and the writes of another tenant
 //! wait for its memory. It reserves more than half of the memory only for data that it is known to have, so no limit that a tenant chooses
 //! makes another wait. Only parsers know the size of data, and they may lie. So a job that holds more than the limits in the orders vouch for
-//! gives way to any waiting tenant, after the time that so much data would take. Leaves to the `scheduler` when it begins.
+//! gives way to any waiting tenant, after the time that so much data would take. So does every import. Leaves to the `scheduler` when it begins.
 
 use std::future::pending;
 use std::pin::pin;
@@ -115,14 +115,12 @@ impl Job<'_> {
     /// keep them from ever ending. But only as much as a snapshot in the same memory takes, so a slow file gains its tenant nothing.
     fn turn(&self) -> Option<Duration> {
         let scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
-        if !matches!(self.order.origin, Some(Origin::RdbFile(_))) || scheduler.uses_spare(self.order.tenant) {
-            return None;
-        }
-        match self.task {
-            Task::Begin => Some(Duration::ZERO),
-            Task::RetryBegin => Some(self.snapshot_time()),
-            Task::CleanUp | Task::Snapshot(_) | Task::SetLostAside | Task::Remove | Task::List => None,
-        }
+        let turn = if self.task == Task::Begin {
+            Duration::ZERO
+        } else {
+            self.snapshot_time()
+        };
+        (self.is_import() && !scheduler.uses_spare(self.order.tenant)).then_some(turn)
     }
 
     /// Returns the time after which the job gives way to any tenant that waits for memory. `None`: never. To refuse the memory would be
@@ -131,7 +129,13 @@ impl Job<'_> {
         let scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
         let turn = UNVOUCHED_TURN_MIN.max(self.snapshot_time() * SNAPSHOT_TIMES_PER_JOB);
         let turn = if self.is_retry { turn * RETRY_TURNS } else { turn };
-        (self.reserved_bytes > self.vouched_bytes && !scheduler.uses_spare(self.order.tenant)).then_some(turn)
+        // Nothing vouches for the time of an import: a file with few keys can take any.
+        let is_unvouched = self.reserved_bytes > self.vouched_bytes || self.is_import();
+        (is_unvouched && !scheduler.uses_spare(self.order.tenant)).then_some(turn)
+    }
+
+    fn is_import(&self) -> bool {
+        matches!(self.task, Task::Begin | Task::RetryBegin) && matches!(self.order.origin, Some(Origin::RdbFile(_)))
     }
 
     /// Returns the time for a snapshot of data that fills the reservation.

@@ -47,7 +47,7 @@ pub use backups::{BackupError, BackupName, Backups, RecoveryKey};
 pub use compression::decompressed;
 pub use manifest::{Manifest, ManifestError};
 pub use objects::ObjectError;
-pub use parser::{Loaded, ParserError, StartParser, load_newest, serve_job};
+pub use parser::{Loaded, ParserError, ParserMemory, StartParser, load_newest, serve_job};
 pub use snapshotter::{Snapshotter, SnapshotterOptions};
 pub use store::{Bucket, Copied, Copier, CopyError, Damage, LoadError, OnProgress, OpenError, Store};
 

@@ -10,6 +10,8 @@ use tenure_engine::SLOTS;
 use tenure_types::{Epoch, Lsn, StreamId, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 
+use crate::retention::ARCHIVED_SNAPSHOTS_MAX;
+
 /// Restore window that began before the Unix epoch.
 const FOREVER: Duration = Duration::from_secs(1000 * 365 * 24 * 3600);
 
@@ -53,6 +55,7 @@ impl Orders {
         self.number = 0;
         for order in streams.values_mut().map(Arc::make_mut) {
             (order.window, order.archive_bytes_max, order.stored_bytes_max) = (FOREVER, None, None);
+            order.archived_snapshots_max = None;
             // Nobody would tell that it has woken.
             order.asleep_in = None;
         }
@@ -81,6 +84,8 @@ pub(crate) struct Order {
     pub(crate) memory_bytes_max: Option<u64>,
     /// Maximum size of the files that only the restore window needs; `None` if there is no limit.
     pub(crate) archive_bytes_max: Option<u64>,
+    /// Maximum number of snapshots among them; `None` if there is no limit. A job lowers it to the stream's share of its tenant's.
+    pub(crate) archived_snapshots_max: Option<usize>,
     /// Size of all files from which those are removed, too; `None` if there is no limit.
     pub(crate) stored_bytes_max: Option<u64>,
     /// Newest epoch that the replicas know, if all of them are asleep.
@@ -168,6 +173,7 @@ impl From<wire::StreamOrder> for Order {
             begins_with_data: order.begins_with_snapshot,
             memory_bytes_max: Some(order.memory_bytes).filter(|bytes| *bytes > 0),
             archive_bytes_max: Some(order.archive_bytes_max).filter(|bytes| *bytes > 0),
+            archived_snapshots_max: Some(ARCHIVED_SNAPSHOTS_MAX),
             stored_bytes_max: Some(order.stored_bytes_max).filter(|bytes| *bytes > 0),
             asleep_in: order.asleep_in_epoch.map(Epoch::new),
         }

@@ -36,9 +36,17 @@ const TIME_PER_GIB: Duration = Duration::from_secs(30);
 /// Time of a whole job, as a multiple of the timeout.
 const TIMEOUTS_PER_JOB: u32 = 20;
 
-/// Function that starts a process which calls [`serve_job`] with this socket, and may map this many bytes of memory. Dropping the result
-/// must kill the process.
-pub type StartParser = Arc<dyn Fn(UnixStream, u64) -> io::Result<Box<dyn Send>> + Send + Sync>;
+/// Function that starts a process which calls [`serve_job`] with this socket. Dropping the result must kill the process.
+pub type StartParser = Arc<dyn Fn(UnixStream, ParserMemory) -> io::Result<Box<dyn Send>> + Send + Sync>;
+
+/// Memory of a parser's process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ParserMemory {
+    /// Memory that its job has reserved. More is its own only while nobody else needs it.
+    pub reserved_bytes: u64,
+    /// Memory that it may map.
+    pub mapped_bytes_max: u64,
+}
 
 /// Parser of one job. It holds the current data, which is that of one stream, and the joined data of earlier streams.
 pub(crate) struct Parser {
@@ -84,7 +92,11 @@ impl Parser {
             Some(running) => running,
             None => {
                 let (ours, theirs) = UnixStream::pair().map_err(ParserError::Start)?;
-                let process = (self.start)(theirs, self.memory_bytes_max).map_err(ParserError::Start)?;
+                let memory = ParserMemory {
+                    reserved_bytes: self.reserved_bytes,
+                    mapped_bytes_max: self.memory_bytes_max,
+                };
+                let process = (self.start)(theirs, memory).map_err(ParserError::Start)?;
                 (Peer::new(ours, self.timeout)?.until(self.stop.subscribe()), process)
             }
         };

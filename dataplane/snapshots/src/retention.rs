@@ -8,12 +8,20 @@
 //!
 //! `round` verifies that the two newest snapshots are intact before anything is removed.
 
+use std::cmp::Reverse;
+
 use tenure_types::{Lsn, WallTime};
 
 use crate::names::PartName;
 
 /// Maximum number of snapshots in the archive of a stream. Every round lists them all, however small they are.
-const ARCHIVED_SNAPSHOTS_MAX: usize = 10_000;
+pub(crate) const ARCHIVED_SNAPSHOTS_MAX: usize = 10_000;
+
+/// Number of snapshots that the streams of a tenant share. The snapshotter needs about 1 KiB of memory for each.
+const TENANT_SNAPSHOTS_MAX: usize = 50_000;
+
+/// Number of snapshots that each stream may archive all the same. A shard with few writes makes 140 in the longest window.
+pub(crate) const ARCHIVED_SNAPSHOTS_MIN: usize = 250;
 
 /// Facts about a snapshot that decide whether it is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,11 +55,31 @@ pub(crate) fn window_from(snapshots: &[SnapshotPoint], now: WallTime, window_mil
     WallTime::from_unix_millis(now.min(newest).as_unix_millis().saturating_sub(window_millis))
 }
 
-/// Returns the position from which the archive fits into `bytes_max`: that of the oldest snapshot to keep. `None` if everything fits.
+/// Returns the number of snapshots that each stream of a tenant may archive, given the numbers that they have. Those with few leave their
+/// part to the others.
+pub(crate) fn archived_snapshots_max(mut counts: Vec<usize>) -> usize {
+    counts.sort_unstable_by_key(|count| Reverse(*count));
+    let mut left = TENANT_SNAPSHOTS_MAX;
+    while let Some(fewest) = counts
+        .last()
+        .filter(|fewest| counts.len() > 1 && **fewest <= left / counts.len())
+    {
+        left -= fewest;
+        counts.pop();
+    }
+    (left / counts.len().max(1)).clamp(ARCHIVED_SNAPSHOTS_MIN, ARCHIVED_SNAPSHOTS_MAX)
+}
+
+/// Returns the position from which the archive fits into both limits: that of the oldest snapshot to keep. `None` if everything fits.
 ///
 /// `snapshots` and `parts` are the files that the restore window needs, with their sizes: snapshots of different positions from oldest to
 /// newest, and parts by their last record. The archive is everything before the second newest snapshot.
-pub(crate) fn fits_from(snapshots: &[(Option<Lsn>, u64)], parts: &[(Lsn, u64)], bytes_max: u64) -> Option<Lsn> {
+pub(crate) fn fits_from(
+    snapshots: &[(Option<Lsn>, u64)],
+    parts: &[(Lsn, u64)],
+    bytes_max: u64,
+    count_max: usize,
+) -> Option<Lsn> {
     let mut snapshots = snapshots.iter().rev().skip(1);
     let mut oldest = snapshots.next()?.0?;
     let mut parts: Vec<_> = parts.iter().filter(|(last, _)| *last <= oldest).collect();
@@ -63,7 +91,7 @@ pub(crate) fn fits_from(snapshots: &[(Option<Lsn>, u64)], parts: &[(Lsn, u64)], 
         bytes = after.fold(bytes.saturating_add(*snapshot_bytes), |sum, (_, bytes)| {
             sum.saturating_add(*bytes)
         });
-        if bytes > bytes_max || count == ARCHIVED_SNAPSHOTS_MAX {
+        if bytes > bytes_max || count == count_max {
             return Some(oldest);
         }
         oldest = (*lsn)?;
@@ -172,19 +200,41 @@ mod tests {
         // The part that ends at 31 also has records before the second newest snapshot, and is kept in any case.
         let parts = [5, 10, 20, 25, 31, 40].map(|last| (Lsn::new(last).unwrap(), 1));
         for (bytes_max, from) in [(0, 30), (100, 30), (101, 20), (201, 20), (202, 10), (203, 10), (204, 0)] {
-            assert_eq!(fits_from(&snapshots, &parts, bytes_max), Lsn::new(from), "{bytes_max}");
+            assert_eq!(
+                fits_from(&snapshots, &parts, bytes_max, 9),
+                Lsn::new(from),
+                "{bytes_max}"
+            );
         }
-        assert_eq!(fits_from(&snapshots[..1], &parts, 0), None);
+        assert_eq!(fits_from(&snapshots[..1], &parts, 0, 9), None);
         let with_initial_data = [(None, 100), snapshots[0], snapshots[1]];
-        assert_eq!(fits_from(&with_initial_data, &parts, 101), Lsn::new(10));
-        assert_eq!(fits_from(&with_initial_data, &parts, 102), None);
-        assert_eq!(fits_from(&with_initial_data[..2], &parts, 0), None);
+        assert_eq!(fits_from(&with_initial_data, &parts, 101, 9), Lsn::new(10));
+        assert_eq!(fits_from(&with_initial_data, &parts, 102, 9), None);
+        assert_eq!(fits_from(&with_initial_data[..2], &parts, 0, 9), None);
     }
 
     #[test]
     fn the_number_of_snapshots_is_limited_however_small_they_are() {
         let snapshots: Vec<_> = (1..=10_005).map(|lsn| (Lsn::new(lsn), 0)).collect();
-        assert_eq!(fits_from(&snapshots, &[], u64::MAX), Lsn::new(4));
+        assert_eq!(
+            fits_from(&snapshots, &[], u64::MAX, ARCHIVED_SNAPSHOTS_MAX),
+            Lsn::new(4)
+        );
+    }
+
+    #[test]
+    fn the_streams_of_a_tenant_share_a_number_of_snapshots_evenly() {
+        // Number of streams with 4,000 snapshots and with 100; the expected limit.
+        for (large, small, expected) in [
+            (0, 0, 10_000),
+            (1, 0, 10_000),
+            (20, 0, 2500),
+            (20, 100, 2000),
+            (400, 0, 250),
+        ] {
+            let counts = [vec![4000; large], vec![100; small]].concat();
+            assert_eq!(archived_snapshots_max(counts), expected, "{large} and {small}");
+        }
     }
 
     #[test]

@@ -797,7 +797,9 @@ impl Removals {
         let [archive_bytes_max, stored_bytes_max] =
             [order.archive_bytes_max, order.stored_bytes_max].map(|bytes| bytes.unwrap_or(u64::MAX));
         let left_bytes = stored_bytes_max.saturating_sub(retention::recent_bytes(&sizes, &parts));
-        let fits_from = retention::fits_from(&sizes, &parts, archive_bytes_max.min(left_bytes));
+        let bytes_max = archive_bytes_max.min(left_bytes);
+        let count_max = order.archived_snapshots_max.unwrap_or(usize::MAX);
+        let fits_from = retention::fits_from(&sizes, &parts, bytes_max, count_max);
         retained.retain(|snapshot| snapshot.manifest.lsn >= fits_from);
         let parts_from = parts_from.max(fits_from);
         let oldest = retained.first().and_then(|oldest| oldest.manifest.lsn);

@@ -97,11 +97,10 @@ impl Scheduler {
         self.tenants
             .retain(|tenant, share| waiting.contains_key(tenant) || share.reserved.is_some() || share.starts_at > now);
 
-        let candidates = Vec::from_iter(waiting.iter().filter_map(|(tenant, due)| {
+        for tenant in waiting.keys() {
             let share = self.tenants.entry(*tenant).or_default();
             share.starts_at = share.starts_at.max(now);
-            Some((share.starts_at, share.next_of(due)?))
-        }));
+        }
         let bytes = |due: &Due| due.memory_bytes.min(self.memory_bytes_max);
         let reserved_bytes = |pool| -> u64 {
             let reserved = self.tenants.values().filter_map(|share| share.reserved);
@@ -113,9 +112,17 @@ impl Scheduler {
         // Within a pool, smaller jobs don't overtake one that waits for memory, or it could wait forever.
         let next_in = |(pool, size): (Pool, u64)| {
             let may_use = |due: &Due| bytes(due) <= size && !(pool == Pool::Main && is_left_to_spare(due));
-            let possible = candidates.iter().filter(|(_, due)| may_use(due));
+            let candidates = waiting.iter().filter_map(|(tenant, due)| {
+                let share = self.tenants.get(tenant)?;
+                // Small jobs pass a large one of their tenant that waits for memory, but not for ever: it may miss its turn meanwhile.
+                let is_critical = |due: &Due| matches!(due.task, Task::Snapshot(Urgency::Critical { .. }));
+                let may_pass = !due.iter().any(|due| bytes(due) > size && is_critical(due));
+                let next = share.next_of(due.iter().copied().filter(|due| bytes(due) <= size || !may_pass))?;
+                Some((share.starts_at, next))
+            });
+            let possible = candidates.filter(|(_, due)| may_use(due));
             let (starts_at, next) = possible.min_by_key(|(starts_at, due)| (*starts_at, Reverse(due.task.rank())))?;
-            (bytes(next) <= size - reserved_bytes(pool)).then(|| (pool, bytes(next), *starts_at, *next))
+            (bytes(&next) <= size - reserved_bytes(pool)).then(|| (pool, bytes(&next), starts_at, next))
         };
         let pools = [(Pool::Main, self.memory_bytes_max), (Pool::Spare, self.spare_bytes())];
         let (pool, bytes, starts_at, next) = pools.into_iter().find_map(next_in)?;
@@ -154,8 +161,7 @@ impl Scheduler {
 impl Share {
     /// Chooses among the streams of the tenant: alternately the most urgent one, and the one that has waited longest. Otherwise, a shard
     /// with constant writes could delay all others forever. Returns `None` while a job is running.
-    fn next_of(&self, due: &[Due]) -> Option<Due> {
-        let due = due.iter().copied();
+    fn next_of(&self, due: impl Iterator<Item = Due>) -> Option<Due> {
         match (self.reserved, self.is_for_oldest) {
             (Some(_), _) => None,
             (None, true) => due.min_by_key(|due| due.worked_at),
@@ -295,6 +301,16 @@ mod tests {
             Some(2),
             "a small job delays no large one"
         );
+    }
+
+    #[test]
+    fn a_large_job_that_waits_holds_up_the_small_ones_of_its_tenant_only_if_the_log_is_filling() {
+        for (large, expected) in [(Task::Begin, Some(2)), (CRITICAL, None)] {
+            let streams = [(1, Task::Begin, 100), (2, Task::CleanUp, 10), (2, large, 50)];
+            let mut scheduler = Scheduler::new(100);
+            assert_eq!(begin(&mut scheduler, &streams[..1]), Some(1));
+            assert_eq!(begin(&mut scheduler, &streams), expected);
+        }
     }
 
     #[test]

@@ -33,6 +33,7 @@ use crate::job::{Ended, Job, expected_bytes, grown_bytes, vouched_bytes};
 use crate::orders::{Order, Orders, Origin};
 use crate::outage::Outage;
 use crate::parser::{Parser, StartParser};
+use crate::retention;
 use crate::round::{Outcome, Progress, Rounds};
 use crate::scheduler::{Due, Scheduler, Task};
 use crate::store::Store;
@@ -386,7 +387,7 @@ impl Snapshotter {
     }
 
     async fn carry_out(&self, parser: &mut Parser, order: &Order, task: Task) -> Result<(), Failure> {
-        let (stream, rounds) = (order.stream, &self.rounds);
+        let (stream, rounds, order) = (order.stream, &self.rounds, &self.with_its_share(order));
         match (task, &order.origin) {
             (Task::Begin | Task::RetryBegin, Some(origin)) => {
                 let mut checkpoint = self.with(stream, |state| state.checkpoint.take());
@@ -412,6 +413,22 @@ impl Snapshotter {
                 self.make_snapshot(parser, order).await
             }
         }
+    }
+
+    /// Returns an order with the stream's share of the snapshots of its tenant. As for bytes, it is twice as large while a restore waits.
+    pub(crate) fn with_its_share(&self, order: &Order) -> Order {
+        let (orders, mut order) = (self.orders.borrow().clone(), order.clone());
+        let streams = self.lock();
+        let count = |order: &Order| Some(streams.get(&order.stream)?.contents.as_ref()?.snapshots.len());
+        // Most streams have few, and then need not look at all others.
+        if order.archived_snapshots_max.is_some() && count(&order) > Some(retention::ARCHIVED_SNAPSHOTS_MIN) {
+            let all = || orders.streams.values().filter(|one| one.tenant == order.tenant);
+            let share = retention::archived_snapshots_max(all().filter_map(|one| count(one)).collect());
+            let mut waiting = all().filter(|one| count(one).is_none_or(|count| count == 0));
+            let is_awaited = waiting.any(|one| one.sources().any(|source| source == order.stream));
+            order.archived_snapshots_max = Some(if is_awaited { share * 2 } else { share });
+        }
+        order
     }
 
     /// Removes all data of a stream. Keeps the data of another platform's stream with the same number, whose log may have dropped the

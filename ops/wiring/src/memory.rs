@@ -26,6 +26,11 @@ pub(crate) fn available_bytes(limit: Option<&Limit>) -> u64 {
     known.into_iter().flatten().min().unwrap_or(u64::MAX)
 }
 
+/// Returns the available memory below which a process that may use this much counts as short of it, in bytes.
+pub(crate) fn spare_bytes(usable_bytes: u64) -> u64 {
+    (usable_bytes / 16).min(1 << 30)
+}
+
 /// Returns the memory of the machine, in bytes.
 pub(crate) fn machine_bytes() -> u64 {
     let machine = rustix::system::sysinfo();

@@ -160,6 +160,6 @@ fn snapshotter(
         Arc::new(log.map_err(no_client)?),
         store,
         Arc::new(MachineClock),
-        Arc::new(move |socket, memory_bytes| parser::start(&children, socket, memory_bytes)),
+        Arc::new(move |socket, memory| parser::start(&children, socket, memory)),
     ))
 }

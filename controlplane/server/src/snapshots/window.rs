@@ -70,7 +70,10 @@ pub(crate) fn short_window<'a>(
         let is_at_quota = |tenant: &&Tenant| stored_share(world, tenant).is_some_and(|share| share <= bytes);
         let reason = match world.tenant(cluster.tenant).filter(is_at_quota) {
             Some(tenant) => quota_use(world, &[], tenant, Quota::StoredBytes).to_string(),
-            None => format!("the archive of shard {shard} is limited to {} MiB", bytes >> 20),
+            None => format!(
+                "the archive of shard {shard} is limited to {} MiB, and to its share of 50,000 snapshots",
+                bytes >> 20
+            ),
         };
         format!("moments before {from} cannot be restored: {reason}")
     })

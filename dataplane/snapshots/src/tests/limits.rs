@@ -9,6 +9,7 @@ use super::STREAM;
 use super::origins::{beginning, moment, with_window};
 use super::world::{OPTIONS, RETRY_POLICY, World, Writer, order_of};
 use crate::names::folder;
+use crate::orders::Orders;
 use crate::stream_state::StreamState;
 
 /// Creates a world in which every replay is cut after its first turn.
@@ -183,4 +184,32 @@ async fn a_full_archive_loses_its_oldest_moments_and_all_others_can_be_restored(
             );
         }
     }
+}
+
+#[tokio::test]
+async fn a_shard_keeps_fewer_snapshots_only_beside_many_of_its_own_tenant_and_with_a_control_plane() {
+    let world = World::new(1);
+    Writer::of(&world, STREAM, true).await.write_some(1).await;
+    world.carry_out(&[requested_now(&world, with_window())]).await;
+    let mut contents = world.clean.contents(STREAM).await.unwrap();
+    contents.snapshots = vec![contents.snapshots[0].clone(); 1000];
+    let streams = (100..200).map(|number| StreamId::new(GroupId::new(0), number));
+    let streams = Vec::from_iter([STREAM].into_iter().chain(streams).take(100));
+    let limit = |tenant, is_outage| {
+        let order = |&stream: &StreamId| wire::StreamOrder {
+            tenant: if stream == STREAM { 1 } else { tenant },
+            ..order_of(stream)
+        };
+        world.order(&Vec::from_iter(streams.iter().map(order)));
+        for stream in &streams {
+            world.snapshotter.with(*stream, |state| state.listed(contents.clone()));
+        }
+        let orders = Orders::clone(&world.snapshotter.orders.borrow());
+        let orders = if is_outage { orders.removing_nothing() } else { orders };
+        (world.snapshotter.with_its_share(&orders.streams[&STREAM])).archived_snapshots_max
+    };
+    assert_eq!(
+        [limit(1, false), limit(2, false), limit(1, true)],
+        [Some(500), Some(10_000), None]
+    );
 }

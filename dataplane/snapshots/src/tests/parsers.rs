@@ -14,12 +14,12 @@ use tenure_wire::control_v1 as wire;
 use super::STREAM;
 use super::origins::{beginning, moment};
 use super::world::{OPTIONS, World, Writer, on_thread, order_of};
-use crate::StartParser;
 use crate::failure::{Failure, Retry};
 use crate::job::{Ended, Job, grown_bytes, vouched_bytes};
 use crate::objects::PIECE_BYTES;
 use crate::parser::{Answer, Parser, ParserError};
 use crate::scheduler::{Scheduler, Task};
+use crate::{ParserMemory, StartParser};
 
 const OTHER: StreamId = StreamId::new(GroupId::new(0), 2);
 
@@ -36,12 +36,12 @@ type Started = Arc<Mutex<Vec<(u64, Arc<()>)>>>;
 fn parsers(first: impl FnOnce(UnixStream) + Send + 'static) -> (StartParser, Started) {
     let (first, started) = (Mutex::new(Some(first)), Started::default());
     let list = Arc::clone(&started);
-    let start = move |socket, bytes| -> std::io::Result<Box<dyn Send>> {
+    let start = move |socket, memory: ParserMemory| -> std::io::Result<Box<dyn Send>> {
         let alive = Arc::new(());
-        list.lock().unwrap().push((bytes, Arc::clone(&alive)));
+        list.lock().unwrap().push((memory.mapped_bytes_max, Arc::clone(&alive)));
         match first.lock().unwrap().take() {
             Some(first) => drop(std::thread::spawn(|| first(socket))),
-            None => drop(on_thread(socket, bytes)),
+            None => drop(on_thread(socket, memory)),
         }
         Ok(Box::new(alive))
     };
@@ -294,7 +294,7 @@ async fn memory_that_only_parsers_have_claimed_is_given_up_for_a_waiting_tenant(
 /// Serves a job like an honest parser, but calls the snapshots unreadable that it could begin with.
 fn denying_old_snapshots(mut socket: UnixStream) -> std::io::Result<u64> {
     let (mut honest, theirs) = UnixStream::pair()?;
-    on_thread(theirs, 0)?;
+    std::thread::spawn(|| crate::serve_job(theirs, 7));
     loop {
         let mut lengths = [[0; 4]; 2];
         socket.read_exact(lengths.as_flattened_mut())?;
@@ -316,8 +316,8 @@ fn denying_old_snapshots(mut socket: UnixStream) -> std::io::Result<u64> {
 async fn a_parser_that_calls_old_snapshots_unreadable_cannot_fill_the_store() {
     let is_honest = Arc::new(AtomicBool::new(false));
     let asked = Arc::clone(&is_honest);
-    let start = move |socket, bytes| match asked.load(SeqCst) {
-        true => on_thread(socket, bytes),
+    let start = move |socket, memory| match asked.load(SeqCst) {
+        true => on_thread(socket, memory),
         false => Ok(Box::new(std::thread::spawn(|| denying_old_snapshots(socket))) as Box<dyn Send>),
     };
     let world = World::new(1).with_parsers(Arc::new(start), None);
@@ -370,15 +370,19 @@ async fn a_large_import_gives_way_to_a_shard_that_fills_the_log() {
 }
 
 #[tokio::test]
-async fn a_later_attempt_of_an_import_keeps_its_memory_from_a_full_log_only_for_as_long_as_a_snapshot_would() {
+async fn an_import_keeps_its_memory_from_a_full_log_for_the_time_of_a_snapshot_at_most_and_from_others_for_a_turn() {
     let (world, ..) = importing().await;
     tokio::time::pause();
     let (orders, scheduler) = (&world.snapshotter.orders, Mutex::new(Scheduler::new(1)));
     let (current, starving) = (orders.borrow().clone(), tokio::sync::Notify::new());
-    for (task, seconds, runs_on) in [
-        (Task::Begin, 0, false),
-        (Task::RetryBegin, 10, true),
-        (Task::RetryBegin, 11, false),
+    let waiting = tokio::sync::Notify::new();
+    for (task, other, seconds, runs_on) in [
+        (Task::Begin, &starving, 0, false),
+        (Task::RetryBegin, &starving, 10, true),
+        (Task::RetryBegin, &starving, 11, false),
+        (Task::Begin, &waiting, 59, true),
+        (Task::Begin, &waiting, 61, false),
+        (Task::CleanUp, &waiting, 61, true),
     ] {
         let job = Job {
             order: &current.streams[&STREAM],
@@ -387,7 +391,7 @@ async fn a_later_attempt_of_an_import_keeps_its_memory_from_a_full_log_only_for_
             reserved_bytes: 1 << 30,
             vouched_bytes: u64::MAX,
             is_retry: false,
-            waiting: &starving,
+            waiting: &waiting,
             scheduler: &scheduler,
             clock: &*world.clock,
         };
@@ -395,7 +399,7 @@ async fn a_later_attempt_of_an_import_keeps_its_memory_from_a_full_log_only_for_
         let work = async |_: &mut Parser| {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             for _ in 0..2 {
-                starving.notify_waiters();
+                other.notify_waiters();
                 tokio::task::yield_now().await;
             }
             let (reason, retry) = ("its own end".to_owned(), Retry::Later);

@@ -239,7 +239,7 @@ impl World {
 }
 
 /// Starts a parser on a thread, which ends when its socket is closed.
-pub(super) fn on_thread(socket: UnixStream, _: u64) -> std::io::Result<Box<dyn Send>> {
+pub(super) fn on_thread(socket: UnixStream, _: crate::ParserMemory) -> std::io::Result<Box<dyn Send>> {
     Ok(Box::new(std::thread::spawn(|| crate::serve_job(socket, 7))))
 }
 
