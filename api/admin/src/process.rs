@@ -54,7 +54,7 @@ pub enum ProcessState {
 pub struct Upgrade {
     /// Whether processes are restarted that run the installed version already, such as after a change of their configuration.
     pub all: bool,
-    /// Reasons of findings in `/v1/status` that do not stop the upgrade, such as `DiskLow`.
+    /// Reasons of findings in `/v1/status` that do not stop the upgrade, such as `DiskLow`, and names of tenants whose findings do not.
     #[schema(max_items = 32)]
     pub ignore: Vec<String>,
 }

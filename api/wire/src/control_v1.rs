@@ -597,6 +597,9 @@ pub struct Engines {
     /// All data nodes except those that have been lost for long.
     #[prost(message, repeated, tag = "1")]
     pub nodes: ::prost::alloc::vec::Vec<NodeEngine>,
+    /// Whether every data node is dead, drained or still starting. One that starts then takes clients at once.
+    #[prost(bool, tag = "2")]
+    pub none_is_ready: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeEngine {

@@ -14,7 +14,7 @@ use tenure_admin::HealthState::{self, Degraded, Down, Healthy};
 use tenure_admin::{Component, ConditionStatus, ConditionType, Finding, Status};
 use tenure_control_model::{Cluster, ClusterState, Node, NodePolicy, Shard, Standing, TenantKey, size};
 use tenure_log::{GroupStatus, LogStatus, ROUND_TRIP_MAX};
-use tenure_types::{Check, ClusterMode, GroupId};
+use tenure_types::{Check, ClusterMode, GroupId, StreamId};
 
 use crate::observed::{is_recent, since};
 use crate::processes::{CONTROL_PLANE_TIMEOUT, UNLIST_AFTER};
@@ -34,9 +34,9 @@ const SUPPLIED_LEFT_MIN: Duration = Duration::from_secs(14 * 24 * 3600);
 pub(crate) fn status(view: &View, tenant: Option<TenantKey>, backup_problem: Option<String>) -> Status {
     let mut components = Vec::new();
     if tenant.is_none() {
-        components.extend(of_platform(view, backup_problem));
+        components.extend(of_platform(view, backup_problem, &[]));
     }
-    components.extend([clusters(view, tenant), operations(view, tenant)]);
+    components.extend([clusters(view, tenant, &[]), operations(view, tenant)]);
     Status {
         health: components
             .iter()
@@ -47,24 +47,34 @@ pub(crate) fn status(view: &View, tenant: Option<TenantKey>, backup_problem: Opt
     }
 }
 
-/// Returns the components that only operators see.
-pub(crate) fn of_platform(view: &View, backup_problem: Option<String>) -> impl Iterator<Item = Component> {
+/// Returns the components that only operators see, without the findings about the `ignored` tenants.
+pub(crate) fn of_platform(
+    view: &View,
+    backup_problem: Option<String>,
+    ignored: &[TenantKey],
+) -> impl Iterator<Item = Component> + use<> {
     let always = [
         control_plane(view, backup_problem),
         log(view),
-        data_nodes(view),
-        snapshots(view),
+        data_nodes(view, ignored),
+        snapshots(view, ignored),
         certificates(view),
-        probes::component(view),
+        probes::component(view, ignored),
     ];
     (always.into_iter().chain(isolation::component(view))).chain(machines::component(view))
 }
 
-/// Returns all problems of the platform and its clusters, without notes.
-pub(crate) fn problems(view: &View) -> impl Iterator<Item = Finding> {
-    let components = of_platform(view, None).chain([clusters(view, None)]);
+/// Returns all problems of the platform and its clusters, without notes and those of the `ignored` tenants.
+pub(crate) fn problems(view: &View, ignored: &[TenantKey]) -> impl Iterator<Item = Finding> + use<> {
+    let components = of_platform(view, None, ignored).chain([clusters(view, None, ignored)]);
     let findings = components.flat_map(|component| component.findings);
     findings.filter(|finding| finding.health != Healthy)
+}
+
+/// Returns the shard of a stream, unless it is one of these tenants.
+fn shard_unless<'v>(view: &'v View, stream: StreamId, ignored: &[TenantKey]) -> Option<&'v Shard> {
+    let shard = view.shard_of(stream)?;
+    (!ignored.contains(&view.cluster(shard.cluster)?.tenant)).then_some(shard)
 }
 
 /// Findings of a component. Those with the same reason are merged.
@@ -244,7 +254,7 @@ fn distance(log: &LogStatus, found: &mut Findings) -> Option<String> {
     Some(format!("; round trips up to {millis} ms"))
 }
 
-fn data_nodes(view: &View) -> Component {
+fn data_nodes(view: &View, ignored: &[TenantKey]) -> Component {
     let mut found = Findings::default();
     if view.nodes.is_empty() {
         found.add(
@@ -277,8 +287,13 @@ fn data_nodes(view: &View) -> Component {
             };
             found.add(health, "DataNodeDown", name, message, &hint);
         }
-        if let Some(refusal) = view.report_of(node.id).and_then(|report| report.refusals.first()) {
-            let message = format!("refuses a part of its desired state: {}", refusal.reason);
+        let mut refusals = view.report_of(node.id).into_iter().flat_map(|report| &report.refusals);
+        let is_ignored =
+            |number| (ignored.iter().filter_map(|id| view.tenant(*id))).any(|tenant| tenant.number == number);
+        if let Some(refusal) = refusals.find(|refusal| !is_ignored(refusal.tenant)) {
+            let tenant = view.tenants.iter().find(|tenant| tenant.number == refusal.tenant);
+            let part = tenant.map_or_else(String::new, |tenant| format!(", {}/{}", tenant.name, refusal.cluster));
+            let message = format!("refuses a part of its desired state{part}: {}", refusal.reason);
             found.add(Degraded, "DataNodeRefuses", name, message, "see the log of the node");
         }
     }
@@ -316,7 +331,7 @@ fn data_nodes(view: &View) -> Component {
     found.into_component("data nodes", summary)
 }
 
-fn snapshots(view: &View) -> Component {
+fn snapshots(view: &View, ignored: &[TenantKey]) -> Component {
     let mut found = Findings::default();
     let is_known = |idle: &Idle| *idle != Idle::Silent || view.watching_for > SNAPSHOTTER_TIMEOUT;
     let problem = idle(view, view.now).filter(is_known).map(|idle| match idle {
@@ -335,7 +350,7 @@ fn snapshots(view: &View) -> Component {
     for (saved, shard) in view
         .saved
         .iter()
-        .filter_map(|saved| Some((saved, view.shard_of(saved.stream)?)))
+        .filter_map(|saved| Some((saved, shard_unless(view, saved.stream, ignored)?)))
     {
         if let Some(failure) = &saved.failure {
             found.add(
@@ -417,13 +432,13 @@ fn certificates(view: &View) -> Component {
     found.into_component("certificates", summary)
 }
 
-fn clusters(view: &View, only: Option<TenantKey>) -> Component {
+fn clusters(view: &View, only: Option<TenantKey>, ignored: &[TenantKey]) -> Component {
     let mut found = Findings::default();
     let (mut active, mut available, mut asleep, mut other) = (0, 0, 0, 0);
     for tenant in view
         .tenants
         .iter()
-        .filter(|tenant| only.is_none_or(|id| id == tenant.id))
+        .filter(|tenant| only.is_none_or(|id| id == tenant.id) && !ignored.contains(&tenant.id))
     {
         let name = tenant.name.as_str();
         for cluster in view.clusters_of(tenant.id) {

@@ -19,6 +19,7 @@ mod ledger;
 mod modules;
 mod plugin_logs;
 mod plugins;
+mod readiness;
 mod renewal;
 mod restarts;
 mod session;
@@ -104,6 +105,8 @@ pub struct Control {
     renewal: Mutex<Option<Task>>,
     /// Whether the session waits for the whole state that has to replace users from the bulletin.
     awaits_state: AtomicBool,
+    /// Whether the control plane knows of no data node that is ready, as it has last said.
+    none_is_ready: watch::Sender<bool>,
     /// Modules of plugins. `None` if this node runs no plugins.
     modules: Option<Modules>,
     /// Source of modules. `None` without a session.
@@ -209,6 +212,7 @@ impl Control {
             granted: watch::Sender::new(BootTime::from_nanos(0)),
             renewal: Mutex::default(),
             awaits_state: AtomicBool::default(),
+            none_is_ready: watch::Sender::default(),
             modules: None,
             source,
             fetch_errors: Mutex::default(),
@@ -273,24 +277,6 @@ impl Control {
         self.report_usage(&tenants, true).await;
     }
 
-    /// Waits until the newest desired state is applied as far as possible, with the plugins whose modules are on disk, and the node is
-    /// [ready](DataNode::ready). Without a stored state it first waits for one.
-    pub async fn ready(&self, node: &DataNode) {
-        let (mut wanted, mut applied) = (self.received.wanted.subscribe(), self.applied.subscribe());
-        loop {
-            wanted.mark_unchanged();
-            applied.mark_unchanged();
-            let newest = self.generation();
-            let is_applied = newest > 0 && self.applied.borrow().is_complete(newest);
-            tokio::select! {
-                biased;
-                _ = wanted.changed() => {}
-                _ = applied.changed() => {}
-                () = node.ready(), if is_applied => return,
-            }
-        }
-    }
-
     /// Returns the generation on disk, or 0 without one.
     fn generation(&self) -> u64 {
         generation_of(&self.received.wanted.borrow())
@@ -346,7 +332,7 @@ impl Control {
                 let source = source.borrow_and_update().clone();
                 download = source.and_then(|source| {
                     let round = plugins::next_round(&missing, &mut tried);
-                    (!round.is_empty()).then(|| self.fetch(source, round).boxed())
+                    (!round.is_empty()).then(|| self.fetch(node, source, round).boxed())
                 });
             }
             let is_idle = download.is_none();

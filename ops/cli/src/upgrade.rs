@@ -20,8 +20,8 @@ pub struct Arguments {
     /// Also restart processes that run the installed version, such as after a change of their configuration.
     #[arg(long)]
     all: bool,
-    /// Go on despite problems with this reason, such as DiskLow. Can be repeated.
-    #[arg(long, value_name = "REASON")]
+    /// Go on despite problems with this reason, such as DiskLow, or despite all problems of this tenant. Can be repeated.
+    #[arg(long, value_name = "REASON|TENANT")]
     ignore: Vec<String>,
     /// Check the request and list the processes, but restart nothing.
     #[arg(long)]

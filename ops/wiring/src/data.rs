@@ -1,6 +1,6 @@
 //! `tenure server data`: runs a data node, from reading its configuration to a clean stop.
 //! The line `ready` is printed to stdout when the newest desired state is applied, and each shard of this node is served
-//! by this or another node. SIGINT and SIGTERM stop the node in bounded time, also if the log does not respond; a second
+//! by this or another node, or tenants have had their time for that. SIGINT and SIGTERM stop the node in bounded time, also if the log does not respond; a second
 //! signal stops it at once. Everything else is done by `tenure_server` and the log's client.
 
 pub(super) mod config;
@@ -151,7 +151,12 @@ async fn run_node(
         .context("the node has no client of the log")
         .or_hint(DEFECT)?;
     let report_ready = async {
-        control.ready(&data_node).await;
+        // A Service of Kubernetes sends clients only to pods that are ready.
+        let tell = |is_needed| metrics_port.set_ready(is_needed);
+        tokio::select! {
+            () = control.ready(&data_node) => {}
+            never = control.follow_need(&tell) => match never {},
+        }
         info!(%node, "serving");
         metrics_port.ready();
         process.ready();
@@ -196,7 +201,7 @@ fn options(config: &Config, node: NodeId, open_files_max: usize) -> DataNodeOpti
                 .map_or(usable_bytes / 16 * 3 + HELPERS_BYTES, |test| test.allowance_bytes),
             // The last sixteenth is for the node itself, and for the time until a tenant has freed its memory.
             tenants_bytes_max: offered_bytes.min(usable_bytes / 16 * 13) + usable_bytes / 8,
-            spare_bytes: (usable_bytes / 16).min(1 << 30),
+            spare_bytes: crate::memory::spare_bytes(usable_bytes),
         },
         listen: config.control.listen,
         zone: Arc::from(config.control.zone.as_str()),

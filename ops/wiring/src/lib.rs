@@ -45,7 +45,7 @@ pub enum Server {
     /// Run a log node until SIGINT or SIGTERM. Prints the line `ready` on stdout when it serves; logs go to stderr.
     Log(log::Arguments),
     /// Run a data node until SIGINT or SIGTERM. Prints the line `ready` on stdout when each of its shards is served, by
-    /// this or another node; logs go to stderr.
+    /// this or another node, or after ten minutes those of half of its tenants; logs go to stderr.
     Data(data::Arguments),
     /// Run a control plane until SIGINT or SIGTERM. Prints the line `ready` on stdout when it serves; logs go to stderr.
     Control(control::Arguments),

@@ -149,12 +149,17 @@ impl MetricsPort {
 
     /// Reports that the process serves.
     pub(crate) fn ready(&self) {
-        self.state.is_ready.store(true, Ordering::Relaxed);
+        self.set_ready(true);
+    }
+
+    /// Reports whether the process takes clients.
+    pub(crate) fn set_ready(&self, is_ready: bool) {
+        self.state.is_ready.store(is_ready, Ordering::Relaxed);
     }
 
     /// Reports that the process is stopping, so that it gets no new clients while it finishes requests in flight.
     pub(crate) fn stopping(&self) {
-        self.state.is_ready.store(false, Ordering::Relaxed);
+        self.set_ready(false);
     }
 
     /// Closes the port at the end of the process.

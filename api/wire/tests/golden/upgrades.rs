@@ -13,6 +13,7 @@ pub(super) fn rows() -> Vec<Row> {
     };
     let engines = Engines {
         nodes: [(2, 1), (3, 300)].map(engine).into(),
+        none_is_ready: false,
     };
     vec![
         Row::of(
@@ -46,6 +47,13 @@ pub(super) fn rows() -> Vec<Row> {
                 ..NodeEngine::default()
             },
             "18 01",
+        ),
+        Row::of(
+            Engines {
+                none_is_ready: true,
+                ..Engines::default()
+            },
+            "10 01",
         ),
     ]
 }

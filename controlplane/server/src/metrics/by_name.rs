@@ -140,7 +140,7 @@ pub(super) const FAMILIES: [Family; 13] = [
         fill: |seen, gauges| {
             // So that a healthy platform has the metric, too.
             add(gauges, &["probes", "LogProbeFails", "down"], 0);
-            for part in of_platform(seen, None) {
+            for part in of_platform(seen, None, &[]) {
                 for finding in &part.findings {
                     let health = match finding.health {
                         HealthState::Healthy => continue,

@@ -60,6 +60,12 @@ fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>
     let is_useless = matches!(standing, Some(Standing::Broken | Standing::Outdated)) && owner != Some(old.node);
     // One that can't load holds nothing, even if the log still names it. Only the move may let its limit rise.
     let is_useless = is_useless || view.failure(old.node, Check::Memory(shard.stream)).is_some();
+    // A node that is gone for good is removed even if the new replica never loads.
+    let is_given_up = view
+        .node(old.node)
+        .is_some_and(|node| node.policy == NodePolicy::Drained)
+        && is_lost(view, old.node);
+    let is_useless = is_useless || is_given_up && (owner != Some(old.node) || !view.may_be_heard(shard));
     // Don't wait if the shard has no owner or the old replica has failed: nothing is lost, and the new replica might never follow.
     if owner.is_some() && !is_useless {
         let waiting = not_started(view, cluster, new).or_else(|| not_following(view, new));

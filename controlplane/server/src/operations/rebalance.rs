@@ -114,6 +114,19 @@ impl Rebalance {
             > timeout
     }
 
+    /// Abandons the moves that still run, one that can't begin, and the further ones of their tenants. Each could take as long again.
+    fn abandon_stuck(&self, run: &mut Run<'_>, blocked: Option<&Planned>) {
+        let (view, mut next) = (run.view, self.clone());
+        let tenant_of = |planned: &Planned| Some(view.cluster(view.shard(planned.shard)?.cluster)?.tenant);
+        let is_busy = |planned: &&Planned| view.shard(planned.shard).and_then(|shard| busy(view, shard)).is_some();
+        let waited_for = self.moves.iter().take(self.begun).skip(self.abandoned);
+        let stuck = BTreeSet::from_iter(waited_for.filter(is_busy).chain(blocked).map(tenant_of));
+        let further = next.moves.get_mut(self.begun..).unwrap_or_default();
+        further.sort_by_key(|planned| !stuck.contains(&tenant_of(planned)));
+        let abandoned = self.begun + further.partition_point(|planned| stuck.contains(&tenant_of(planned)));
+        next.go_on(run, abandoned, abandoned);
+    }
+
     /// Stores the numbers of moves that are begun and abandoned.
     fn go_on(&self, run: &mut Run<'_>, begun: usize, abandoned: usize) {
         run.remember(&Self {
@@ -148,20 +161,20 @@ impl Workflow for Rebalance {
         let running = Vec::from_iter(begun.filter_map(|begun| busy(view, view.shard(begun.shard)?)));
         let mut waiting = running.first().cloned();
         match self.moves.get(self.begun) {
-            _ if !running.is_empty() && self.is_late(run) => self.go_on(run, self.begun, self.begun),
+            _ if !running.is_empty() && self.is_late(run) => self.abandon_stuck(run, None),
             Some(next) if running.len() < self.parallel.into() => match next.begin(view, running.is_empty()) {
                 Ok(writes) => {
                     writes.into_iter().for_each(|write| run.write(write));
                     self.go_on(run, self.begun + 1, self.abandoned);
                 }
-                Err(_) if self.is_late(run) => self.go_on(run, self.begun + 1, self.begun + 1),
+                Err(_) if self.is_late(run) => self.abandon_stuck(run, Some(next)),
                 Err(obstacle) => waiting = waiting.or(Some(obstacle)),
             },
             None if running.is_empty() => {
                 let made = self.moves.iter().filter(|planned| planned.is_made(view)).count();
                 let detail = match all - made {
                     0 => format!("{all} of {all} done"),
-                    _ => format!("{made} of {all} done; the others no longer fit, so rebalance again"),
+                    _ => format!("{made} of {all} done; the others no longer fit or were held up, so rebalance again"),
                 };
                 run.event("nodes-rebalanced", format!("the data nodes were rebalanced: {detail}"));
                 return Progress::Done(detail);

@@ -223,7 +223,9 @@ impl Upgrade {
 
     /// Returns the first problem that is not accepted.
     fn problem(&self, view: &View) -> Option<Finding> {
-        problems(view).find(|problem| !self.accepts(&problem.reason))
+        // Reasons begin with a capital letter, and names never do.
+        let tenants = self.ignore.iter().filter_map(|name| Some(view.tenant_named(name)?.id));
+        problems(view, &Vec::from_iter(tenants)).find(|problem| !self.accepts(&problem.reason))
     }
 
     fn accepts(&self, reason: &str) -> bool {

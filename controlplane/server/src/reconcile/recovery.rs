@@ -1,6 +1,6 @@
 //! Completes a recovery: data nodes return the desired states that they have stored, and what is newer than the database is adopted.
 //! Guarantees that every difference gets an event, and that the recovery ends only when every node has answered and would lose nothing by the
-//! next desired state, unless the operator has abandoned what is missing. Until then nodes are told nothing, and go on serving.
+//! next desired state, unless the operator has abandoned what is missing. Modules of plugins are waited for only a while. Until then nodes are told nothing, and go on serving.
 //!
 //! Each pass compares again and writes what differs, so a crash needs no care: 1. clusters that are gone, 2. tenants and nodes,
 //! 3. clusters, 4. the end.
@@ -13,7 +13,7 @@ use std::time::Duration;
 use prost::Message;
 use tenure_control_model::{Change, ClusterState, PortOwner, Recovery, RestingPort, TenantKey, Write};
 use tenure_control_store::StoreError;
-use tenure_types::{Address, NodeId, StreamId};
+use tenure_types::{Address, BootTime, NodeId, StreamId};
 use tenure_wire::control_v1 as wire;
 use tracing::{info, warn};
 
@@ -29,11 +29,16 @@ const NAMED_MAX: usize = 10;
 /// Time after a start from which missing things get events. Nodes try to connect at least every two seconds.
 const ANSWERS_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Time in which missing modules can be pushed again, once nothing else is missing. A tenant can see to it that every backup lacks one.
+const MODULES_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// State between two passes.
 #[derive(Debug, Default)]
 pub(super) struct Recovering {
     /// Missing things that have an event.
     announced: BTreeSet<String>,
+    /// Time since which nothing is missing but modules of plugins.
+    only_modules_since: Option<BootTime>,
 }
 
 /// Desired states that nodes have returned, newest first.
@@ -75,7 +80,12 @@ impl Recovering {
         }
         let mut missing = adoption.missing;
         missing.extend(unanswered);
-        if missing.is_empty() || recovery.abandons_missing {
+        self.only_modules_since = missing.is_empty().then(|| self.only_modules_since.unwrap_or(view.boot));
+        let is_enough = self.only_modules_since.is_some_and(|since| {
+            adoption.missing_modules.is_empty() || view.boot.elapsed_since(since) >= MODULES_TIMEOUT
+        });
+        missing.extend(adoption.missing_modules);
+        if is_enough || recovery.abandons_missing {
             return end(shared, view, recovery, &states, &missing).await;
         }
         // The log may not have been asked yet.
@@ -85,7 +95,7 @@ impl Recovering {
             }
             warn!(missing = what, "the recovery waits");
             let message = format!(
-                "{what}. Start what is down, or push the module again. Only if it is lost for good: tenure server recover --abandon-missing"
+                "{what}. Start what is down, or push the module again within two minutes. Only if it is lost for good: tenure server recover --abandon-missing"
             );
             if apply(
                 shared,

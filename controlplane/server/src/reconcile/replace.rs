@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use tenure_control_model::{Change, ClusterState, Placed, Replica, ReplicaState, Shard, Write};
+use tenure_control_model::{Change, ClusterState, Placed, Replica, ReplicaState, Shard, ShardId, Write};
 use tenure_types::{BootTime, NodeId};
 use tracing::debug;
 
@@ -23,7 +23,8 @@ const BRAKED_PAUSE: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct Replace {
     is_braked: bool,
-    moved_at: Option<BootTime>,
+    /// Time of the last move, with the shard and the node that it was to leave.
+    moved: Option<(BootTime, ShardId, NodeId)>,
 }
 
 impl Replace {
@@ -38,9 +39,10 @@ impl Replace {
                 message.to_owned(),
             ))));
         }
-        let is_pausing = self
-            .moved_at
-            .is_some_and(|last| view.boot.elapsed_since(last) < BRAKED_PAUSE);
+        // A move that has lost against the change of some tenant was not written, and starts no pause.
+        let is_pausing = self.moved.is_some_and(|(at, shard, from)| {
+            view.boot.elapsed_since(at) < BRAKED_PAUSE && view.members_of(shard).all(|replica| replica.node != from)
+        });
         let has_dead = view.nodes.iter().any(|node| view.is_dead(node.id));
         if !has_dead || self.is_braked && is_pausing {
             return changes;
@@ -54,9 +56,9 @@ impl Replace {
         lost.sort_by_cached_key(|(shard, _)| has_live_replica(view, shard));
         let next = lost
             .into_iter()
-            .find_map(|(shard, replica)| moved(view, shard, replica));
-        if let Some(next) = next {
-            self.moved_at = Some(view.boot);
+            .find_map(|(shard, replica)| Some((moved(view, shard, replica)?, replica)));
+        if let Some((next, replica)) = next {
+            self.moved = Some((view.boot, replica.shard, replica.node));
             changes.push(next);
         }
         changes
@@ -288,13 +290,16 @@ mod tests {
             seen.silent = Duration::from_secs(400);
         }
         let mut replace = Replace::default();
-        let mut counts = |millis: u64| {
-            let mut view = View::of(&world, &observed, &options);
+        let mut plan = |world: &World, millis: u64| {
+            let mut view = View::of(world, &observed, &options);
             view.boot = BootTime::from_nanos(millis * 1_000_000);
-            replace.plan(&view).len()
+            replace.plan(&view)
         };
-        assert_eq!(counts(0), 2, "an event, and one move");
-        assert_eq!(counts(9_999), 0);
-        assert_eq!(counts(10_000), 1);
+        assert_eq!(plan(&world, 0).len(), 2, "an event, and one move");
+        let again = plan(&world, 1);
+        assert_eq!(again.len(), 1, "the move was not written");
+        world.apply(&again[0]);
+        assert_eq!(plan(&world, 10_000).len(), 0);
+        assert_eq!(plan(&world, 10_001).len(), 1);
     }
 }

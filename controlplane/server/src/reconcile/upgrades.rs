@@ -4,14 +4,18 @@
 //! let older engines take over first; `failover` and `handover` choose owners for the control plane.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use tenure_control_model::{Change, Event, Node, ReplicaSeen, Standing, Write};
+use tenure_control_model::{Change, Event, Node, NodePolicy, ReplicaSeen, Standing, Write};
 use tenure_types::NodeId;
 use tenure_wire::control_v1::{Engines, NodeEngine};
 
 use super::replace::is_braked;
 use crate::text::data_node;
 use crate::view::View;
+
+/// Time for which a silent node still counts as ready. After a restart of this process, a Service of Kubernetes needs seconds to lead here.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the engines of all nodes that are not lost, for the nodes.
 pub(super) fn engines(view: &View) -> Engines {
@@ -26,8 +30,14 @@ pub(super) fn engines(view: &View) -> Engines {
         is_silent: !may_be_cut_off && view.is_dead(node.id) && view.silence_of(node.id) > view.options.node_lease * 2,
     };
     let nodes = view.nodes.iter().filter(|node| may_be_cut_off || !is_lost(node));
+    let is_ready = |node: &Node| {
+        let is_starting = (view.process(&data_node(node.id))).is_some_and(|process| !process.report.is_ready);
+        let is_gone = view.is_dead(node.id) && view.silence_of(node.id) > RECONNECT_TIMEOUT;
+        !is_gone && node.policy != NodePolicy::Drained && !is_starting
+    };
     Engines {
         nodes: nodes.map(engine).collect(),
+        none_is_ready: !view.nodes.iter().any(is_ready),
     }
 }
 
@@ -123,6 +133,21 @@ mod tests {
         assert_eq!(silent(&[1], 6000), [0; 0]);
         assert_eq!(silent(&[1], 6001), [2]);
         assert_eq!(silent(&[0, 1], 6001), [0; 0], "this process may be cut off itself");
+    }
+
+    #[test]
+    fn nodes_learn_that_none_is_ready_if_all_are_dead_drained_or_starting() {
+        let (mut world, observed, options) = (world(), observed(), Options::default());
+        let none_is_ready = |world: &World| engines(&View::of(world, &observed, &options)).none_is_ready;
+        world.nodes[0].seen_at = before(30_001);
+        world.nodes[1].policy = NodePolicy::Drained;
+        assert!(!none_is_ready(&world));
+        let mut process = crate::testing::installed().process("data-3").unwrap().clone();
+        process.report.is_ready = false;
+        world.apply(&Write::PutProcess(process).into());
+        assert!(none_is_ready(&world));
+        world.nodes[0].seen_at = before(30_000);
+        assert!(!none_is_ready(&world), "it may only have lost its session");
     }
 
     #[test]

@@ -2,13 +2,14 @@
 
 use tenure_admin::Component;
 use tenure_admin::HealthState::{Degraded, Down};
+use tenure_control_model::TenantKey;
 use tenure_types::{Check, FailedCheck};
 
-use super::Findings;
+use super::{Findings, shard_unless};
 use crate::text::data_node;
 use crate::view::View;
 
-pub(super) fn component(view: &View) -> Component {
+pub(super) fn component(view: &View, ignored: &[TenantKey]) -> Component {
     let mut found = Findings::default();
     let reports = Vec::from_iter(view.nodes.iter().filter_map(|node| view.report_of(node.id)));
     // A node that fails alone loses its shards and its clients to the others.
@@ -43,7 +44,9 @@ pub(super) fn component(view: &View) -> Component {
                     found.add(health(*check), "LogProbeFails", node, message, hint);
                 }
                 Check::Wake(stream) => {
-                    let Some(shard) = view.shard_of(stream) else { continue };
+                    let Some(shard) = shard_unless(view, stream, ignored) else {
+                        continue;
+                    };
                     let message = format!("is idle, but stays awake because {node} could not load it again ({reason})");
                     found.add(
                         Degraded,
@@ -91,7 +94,7 @@ mod tests {
     use crate::testing::{edit_process, installed, observed, stream, world};
 
     fn digest(view: &View) -> String {
-        let findings = [component(view), clusters(view, None)]
+        let findings = [component(view, &[]), clusters(view, None, &[])]
             .into_iter()
             .flat_map(|part| part.findings);
         let findings = findings.filter(|one| one.reason != "NoSnapshotter");

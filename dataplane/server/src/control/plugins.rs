@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use super::Control;
 use super::fetch::Source;
-use super::modules::{ModuleError, ModuleId, Needed};
+use super::modules::{ModuleError, ModuleId, Needed, ids_of};
 use crate::layout::{ClusterName, Layout};
 use crate::node::DataNode;
 
@@ -28,8 +28,14 @@ pub(super) fn next_round(missing: &Missing, tried: &mut BTreeSet<ModuleId>) -> V
 
 /// Returns the modules of all plugins in a desired state.
 pub(super) fn needed(desired: &Desired) -> Needed {
-    let plugins = desired.clusters.iter().flat_map(|cluster| &cluster.plugins);
-    plugins.filter_map(|plugin| plugin.sha256[..].try_into().ok()).collect()
+    let modules = desired.clusters.iter().flat_map(|cluster| {
+        let ids = cluster
+            .plugins
+            .iter()
+            .filter_map(|plugin| plugin.sha256[..].try_into().ok());
+        ids.map(|id| (TenantId::new(cluster.tenant), id))
+    });
+    modules.collect()
 }
 
 impl Control {
@@ -66,7 +72,8 @@ impl Control {
 
     /// Removes the modules that aren't `needed`. Previous versions that still run stay within a limit: a wake compiles them again.
     pub(super) async fn remove_modules(&self, node: &DataNode, needed: Needed) {
-        self.fetch_errors().retain(|id, _| needed.contains(id));
+        let ids = ids_of(&needed);
+        self.fetch_errors().retain(|id, _| ids.contains(id));
         if let Some(modules) = &self.modules {
             let plugins = node.attached_plugins();
             let running = BTreeSet::from_iter(
@@ -96,7 +103,7 @@ impl Control {
     }
 
     /// Fetches modules, one after the other.
-    pub(super) async fn fetch(&self, source: Source, ids: Vec<ModuleId>) {
+    pub(super) async fn fetch(&self, node: &DataNode, source: Source, ids: Vec<ModuleId>) {
         let Some(modules) = &self.modules else { return };
         for id in ids {
             let stored = match source.fetch(id).await {
@@ -104,7 +111,18 @@ impl Control {
                 Err(error) => Err(error.to_string()),
             };
             match stored {
-                Ok(()) => info!("fetched the module of a plugin"),
+                Ok(displaced) => {
+                    info!("fetched the module of a plugin");
+                    let plugins = (!displaced.is_empty()).then(|| node.attached_plugins());
+                    for plugin in plugins
+                        .iter()
+                        .flatten()
+                        .filter(|one| displaced.contains(&one.layout.sha256))
+                    {
+                        plugin.forget_module();
+                        (node.plugin_service.changed).send_if_modified(|all| all.insert(plugin.cluster.clone()));
+                    }
+                }
                 Err(reason) => {
                     warn!(reason, "could not fetch the module of a plugin");
                     self.fetch_errors().insert(id, reason);

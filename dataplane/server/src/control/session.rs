@@ -204,6 +204,7 @@ impl Control {
                     Err(error) => return Ended::NotStored(error),
                 },
                 Some(down::Message::Engines(engines)) => {
+                    self.none_is_ready.send_replace(engines.none_is_ready);
                     let silent = engines.nodes.iter().filter(|node| node.is_silent);
                     let silent = silent.map(|node| NodeId::new(node.node)).collect();
                     let reported = (Some(engines_of(&engines)), silent);

@@ -651,7 +651,10 @@ async fn reported_engine_versions_are_valid_until_the_session_ends() {
         engine_version: 2,
         is_silent: true,
     };
-    let engines = wire::Engines { nodes: vec![upgraded] };
+    let engines = wire::Engines {
+        nodes: vec![upgraded],
+        none_is_ready: false,
+    };
     receive(&control, &node, down::Message::Engines(engines)).await;
     let platform = node.tenants.platform();
     let known = || [2, 3].map(|other| platform.borrow().version_of(NodeId::new(other), old));

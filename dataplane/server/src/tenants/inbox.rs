@@ -100,6 +100,8 @@ pub(super) struct Inbox {
     pub(super) compilers: Mutex<Vec<Weak<dyn Child>>>,
     /// Bounds of the process, the time at which it last had their whole reservation, and the bounds that the kernel has got last.
     pub(super) bounds: Mutex<Option<(Bounds, Instant, Bounds)>>,
+    /// Part of its reservation for which the node had no room at the last measurement.
+    pub(super) uncovered_bytes: AtomicU64,
     /// Notified when the process turns out not to be only for strangers.
     pub(super) needed: Notify,
     /// Set once, when the process has to end.
@@ -194,6 +196,7 @@ impl Inbox {
             child: OnceLock::new(),
             compilers: Mutex::default(),
             bounds: Mutex::default(),
+            uncovered_bytes: AtomicU64::default(),
             needed: Notify::new(),
             end: watch::Sender::default(),
             permits: Permits {

@@ -3,6 +3,7 @@
 //! memory, the tenant that is furthest beyond its reservation is ended. One that stays within a reservation for which the node has room is never chosen.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -50,6 +51,10 @@ impl Tenants {
             spare_bytes,
             ..
         } = self.process.memory;
+        let uncovered = self.services.room.uncovered();
+        for inbox in links.iter().map(|link| &link.inbox) {
+            inbox.uncovered_bytes.store(inbox.sum_of(&uncovered), Relaxed);
+        }
         let held = Vec::from_iter(links.iter().filter_map(|link| Some((link.inbox.check()?, link))));
         let all_bytes: u64 = held.iter().map(|((bytes, _), _)| bytes).sum();
         let unused_bytes = tenants_bytes_max.saturating_sub(all_bytes);
@@ -65,9 +70,8 @@ impl Tenants {
             return;
         };
         // One that frees its memory is spared only at the cost of one that is far beyond. Every full cache is a little beyond.
-        let uncovered = self.services.room.uncovered();
         let excess = held.iter().map(|((bytes, bounds), link)| {
-            let bytes = bytes.saturating_add(link.inbox.sum_of(&uncovered));
+            let bytes = bytes.saturating_add(link.inbox.uncovered_bytes.load(Relaxed));
             let lasting_bytes =
                 Some(bytes.saturating_sub(bounds.reserved_bytes)).filter(|bytes| *bytes >= spare_bytes.max(1));
             let excess_bytes = bytes.saturating_sub(link.inbox.reserved_bytes());
@@ -114,7 +118,8 @@ impl Inbox {
         let (next, at) = applied.map_or((wanted, now), |(before, at, _)| {
             towards((before, at), wanted, held_bytes.unwrap_or(u64::MAX), now)
         });
-        // A reservation that has ended may be another tenant's, so it doesn't count when the kernel has to choose between them.
+        // A reservation that has ended or is uncovered may be another tenant's, so it doesn't count when the kernel has to choose between them.
+        let reserved_bytes = reserved_bytes.saturating_sub(self.uncovered_bytes.load(Relaxed));
         let given = Bounds { reserved_bytes, ..next };
         // The watch holds them also if the kernel doesn't.
         if (applied.replace((next, at, given))).is_none_or(|(.., before)| before != given)

@@ -145,7 +145,7 @@ fn hint_of_code(problem: &Problem) -> &'static str {
         }
         ("not-prepared", _) => "tenure ca prepare clients, or tenure ca prepare api, prints what has to be trusted",
         ("not-installed", _) => "install the same package on all machines; tenure machine list shows what they have",
-        ("unhealthy", _) => "tenure doctor says what to do; or add --ignore REASON",
+        ("unhealthy", _) => "tenure doctor says what to do; or add --ignore REASON, or --ignore TENANT",
         ("own-key", _) => "revoke it with another key that has at least the same role",
         ("not-a-replica", _) => "tenure cluster show NAME lists the replicas of each shard",
         ("newer-engine", _) => "operate/upgrade.md in the book describes the order of upgrades",

@@ -30,6 +30,9 @@ use crate::output::{say, size};
 /// Timeout until all processes report new settings.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Duration of a pass after which the snapshotters can be paused.
+const LAST_PASS_MAX: Duration = Duration::from_secs(120);
+
 /// Interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -63,7 +66,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let settings = ControlConfig::read(&Role::CONTROL.config())?.settings()?;
     let (from, to) = (settings.location()?, &arguments.bucket.location(place, None)?);
-    // An earlier attempt may have left its pause, and the first pass takes long.
+    // An earlier attempt may have left its pause, and the first copy takes long.
     set_pause(service, None)?;
     let client = arguments.api.connect()?;
     if from.place() == to.place() {
@@ -74,7 +77,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     store::prepare(service, to)?;
     store::is_unused(service, to)?;
-    let mut copier = service.run(async || first_pass(from, to).await.map_err(not_copied))?;
+    let mut copier = service.run(async || copy_while_working(from, to).await.map_err(not_copied))?;
     if let Err(failure) = pause(service, &client, to).and_then(|()| finish(service, &mut copier)) {
         return set_pause(service, None).and(Err(failure.with_note("the snapshots stay in the old place")));
     }
@@ -139,20 +142,37 @@ fn refusal(from: &Location, to: &Location, has_several_machines: bool) -> Option
     }
 }
 
-async fn first_pass(from: &Location, to: &Location) -> anyhow::Result<Copier> {
+async fn copy_while_working(from: &Location, to: &Location) -> anyhow::Result<Copier> {
     let open = |location: &Location| location.open().map_err(|failure| anyhow!(failure.message()));
     let (mut copier, mut said_at) = (
         Copier::begin(open(from)?, open(to)?, rand::random()).await?,
         Instant::now(),
     );
-    let copied = copier.pass(|copied| {
-        if said_at.elapsed() > PROGRESS_INTERVAL {
-            said_at = Instant::now();
-            say_copied(copied);
+    // What is written during the last pass is copied during the pause, in which the log drops nothing.
+    let mut before = Duration::MAX;
+    loop {
+        let began = Instant::now();
+        let copied = copier.pass(|copied| {
+            if said_at.elapsed() > PROGRESS_INTERVAL {
+                said_at = Instant::now();
+                say_copied(copied);
+            }
+        });
+        say_copied(copied.await?);
+        let took = began.elapsed();
+        if took < LAST_PASS_MAX {
+            return Ok(copier);
         }
-    });
-    say_copied(copied.await?);
-    Ok(copier)
+        if took > before / 4 * 3 {
+            say(&format!(
+                "warning: the pause may take {} minutes. If a tenant writes too much for that, interrupt this, run it with --cancel, and \
+                 limit the tenant: tenure tenant update --log-per-second-max",
+                took.as_secs() / 60
+            ));
+            return Ok(copier);
+        }
+        before = took;
+    }
 }
 
 fn pause(service: Service, client: &ApiClient, to: &Location) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
 //! Upgrades of a platform whose processes the tests play. `cargo xtask deploy-test` upgrades real ones.
 
 use tenure_control_model::{Operation, OperationState};
+use tenure_types::{Check, TenantId};
 
 use super::*;
 use crate::testing::{NOW, before, drive, edit_process, installed};
@@ -195,6 +196,34 @@ fn an_upgrade_that_cannot_succeed_is_refused() {
     assert!(refusal(|row| row.report.clock = before(5000), &[]).ends_with("ignore ClockDiffers"));
     assert_eq!(refusal(|row| row.report.clock = before(5000), &["ClockDiffers"]), "");
     assert_eq!(refusal(|row| row.seen_at = NOW, &[]), "");
+}
+
+#[test]
+fn the_problems_of_one_tenant_can_be_accepted_without_those_of_the_platform() {
+    let mut view = installed();
+    let (tenant, cluster) = (view.tenants[0].clone(), view.clusters[0].name.to_string());
+    let refusal = |tenant, cluster| tenure_control_model::Refusal {
+        stream: None,
+        tenant,
+        cluster,
+        reason: "why".to_owned(),
+        plugin: None,
+    };
+    let stream = view.shards[0].stream;
+    view.world.reports[0].refusals = vec![refusal(tenant.number, cluster)];
+    let checks = [Check::Wake(stream), Check::Writes(stream)];
+    view.world.reports[0].failed_checks = checks.iter().map(|check| check.failed("why")).collect();
+    let refused = |view: &View, ignore| {
+        let planned = Upgrade::plan(view, api::Upgrade { all: false, ignore });
+        planned.err().map(|error| error.detail)
+    };
+    let (named, name) = (refused(&view, Vec::new()).unwrap(), tenant.name.to_string());
+    assert!(named.contains(&format!("{name}/")), "{named}");
+    assert_eq!(refused(&view, vec![name.clone()]), None);
+    view.world.reports[0]
+        .refusals
+        .push(refusal(TenantId::new(0), String::new()));
+    assert!(refused(&view, vec![name]).unwrap().ends_with("DataNodeRefuses"));
 }
 
 #[test]

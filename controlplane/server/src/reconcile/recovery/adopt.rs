@@ -43,6 +43,8 @@ pub(super) struct Adoption<'a> {
     users: BTreeMap<(u64, &'a str, u64), &'a wire::Cluster>,
     /// Things that cannot be adopted now, as messages.
     pub(super) missing: Vec<String>,
+    /// The same for modules of plugins. Only their tenants lack them.
+    pub(super) missing_modules: Vec<String>,
 }
 
 impl<'a> Adoption<'a> {
@@ -72,6 +74,7 @@ impl<'a> Adoption<'a> {
             states,
             clusters: clusters.collect(),
             missing: Vec::new(),
+            missing_modules: Vec::new(),
         }
     }
 
@@ -576,7 +579,7 @@ impl<'a> Adoption<'a> {
             }
             let Some(plugin) = store.plugin_of_module(cluster.tenant, sha256).await? else {
                 let path = view.cluster_path(cluster);
-                self.missing.push(format!(
+                self.missing_modules.push(format!(
                     "{path} runs the plugin {name}@{version}, whose module the backup lacks"
                 ));
                 continue;

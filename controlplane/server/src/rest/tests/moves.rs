@@ -333,7 +333,9 @@ async fn a_rebalance_does_not_wait_for_ever_for_a_handover() {
     fleet.undrain(1).await;
     fleet.keeps_epochs = true;
     let rebalance = fleet.post(REBALANCE, &json!({"parallel": 1})).await;
-    assert_ne!(fleet.detail_after(100, &rebalance).await, "ended");
+    assert_ne!(fleet.detail_after(50, &rebalance).await, "ended");
+    let later = fleet.detail_after(20, &rebalance).await;
+    assert_eq!(later, "ended", "the tenant's second handover is not tried");
     let detail = fleet.finish(&rebalance).await["steps"][0]["detail"].to_string();
     assert!(detail.contains("0 of 2 done"), "{detail}");
 }
@@ -348,6 +350,19 @@ async fn a_dead_node_is_removed_with_all_its_rows() {
     fleet.succeeds(fleet.delete(&format!("{NODES}/data-1")).await).await;
     assert_eq!(fleet.get(&format!("{NODES}/data-1")).await.is(), (404, "not-found"));
     assert_eq!(fleet.layout().await.replace('*', "").trim(), "23 23 23");
+}
+
+#[tokio::test]
+async fn a_dead_node_is_removed_even_if_a_new_replica_never_loads() {
+    // The node has a replica, or the only copy.
+    for (replicas, node) in [(1, 2), (0, 1)] {
+        let mut fleet = Fleet::with_shop(1, replicas).await;
+        fleet.slow.extend([2, 3].into_iter().filter(|other| *other != node));
+        let removal = fleet.delete(&format!("{NODES}/data-{node}")).await;
+        assert_ne!(fleet.detail_after(20, &removal).await, "ended");
+        fleet.dead.insert(node);
+        fleet.succeeds(removal).await;
+    }
 }
 
 #[tokio::test]

@@ -249,6 +249,22 @@ async fn a_recovery_waits_for_the_module_of_a_newer_plugin() {
 }
 
 #[tokio::test]
+async fn the_module_of_one_tenant_holds_up_a_recovery_only_for_a_while() {
+    let (mut fleet, backup) = with_shop(1).await;
+    push(&fleet, "ratelimit", "1.0.0").await;
+    let attaching = attach(&fleet, "ratelimit", "1.0.0").await;
+    fleet.finish(&attaching).await;
+    let mut recovered = Recovered::new(&backup, &fleet).await;
+    recovered.answer_all().await;
+    for _ in 0..5 {
+        assert_eq!(recovered.run().await, None);
+    }
+    recovered.run().await;
+    assert!(recovered.run().await.unwrap().attachments.is_empty());
+    assert!(recovered.events("recovery-abandoned").await[0].contains("ratelimit@1.0.0"));
+}
+
+#[tokio::test]
 async fn a_cluster_whose_deletion_was_not_complete_keeps_its_data() {
     let (fleet, backup) = with_shop(1).await;
     fleet.delete(SHOP).await;

@@ -128,3 +128,40 @@ async fn a_node_without_the_log_serves_subscribers_only_while_the_control_plane_
     })
     .await;
 }
+
+/// Otherwise the changes of other tenants would wait for as long as one tenant changes its users.
+#[tokio::test]
+async fn each_session_that_newer_users_overtake_delivers_a_state_which_the_next_one_reports() {
+    let (world, shop) = (World::new(), cluster("shop", 1));
+    let (node, control) = (world.node(1), world.control());
+    let name = crate::layout::ClusterName {
+        tenant: TenantId::new(shop.tenant),
+        name: shop.name.clone(),
+    };
+    want(&control, 10, [shop.clone()]).await;
+    for generation in [10, 20, 30] {
+        let users = wire::ClusterUsers {
+            seed: shop.seed,
+            users: format!("[{generation}]"),
+            ..wire::ClusterUsers::default()
+        };
+        let newer = [(name.clone(), (generation + 15, users))].into();
+        control.received.accept_users(newer).unwrap();
+        let (ups, mut sent) = mpsc::channel::<Up>(1);
+        let control_plane = async {
+            let Some(up::Message::Hello(hello)) = sent.recv().await.unwrap().message else {
+                panic!("a session begins with the introduction");
+            };
+            assert_eq!(hello.generation, Some(0), "the node asks for the whole state");
+            assert_eq!(report(&mut sent).await.generation, generation);
+            let state = down::Message::Desired(desired(generation + 10, [shop.clone()]));
+            assert!(matches!(receive(&control, &node, state).await, Ended::NewerUsers));
+            until(&mut sent, |report| report.generation > generation).await
+        };
+        tokio::select! {
+            () = soon(control.send_reports(&node, &ups)) => {}
+            report = control_plane => panic!("it would prove that the node has the users of this state: {report:?}"),
+        }
+    }
+    node.stop().await;
+}

@@ -266,6 +266,41 @@ async fn a_module_that_takes_long_to_compile_delays_only_its_commands_and_is_not
 }
 
 #[tokio::test]
+async fn a_module_that_compiles_for_ever_delays_readiness_only_for_a_while_and_no_client_of_the_last_node() {
+    let plugged_node = Plugged::new();
+    let module = wasm("t", "1.0.0");
+    let (node, control) = (plugged_node.world.node(1), plugged_node.control());
+    control.source.send_replace(source([module.clone()]));
+    let busy = plugged_node.compiler.busy.lock().await;
+    while_applying(&control, &node, async {
+        want(&control, 1, [plugged(cluster("c", 1), &[("1.0.0", &module)])]).await;
+        applied(&control, |applied| applied.is_compiling && applied.refused.is_empty()).await;
+        node.ready().await;
+    })
+    .await;
+    let told = Mutex::new(Vec::new());
+    let tell = |is_needed| told.lock().unwrap().push(is_needed);
+    let (mut ready, mut need) = (Box::pin(control.ready(&node)), Box::pin(control.follow_need(&tell)));
+    assert!(futures::poll!(&mut ready).is_pending());
+    for none_is_ready in [false, true, false] {
+        let nodes = Vec::new();
+        receive(
+            &control,
+            &node,
+            down::Message::Engines(wire::Engines { nodes, none_is_ready }),
+        )
+        .await;
+        assert!(futures::poll!(&mut need).is_pending());
+    }
+    assert_eq!(*told.lock().unwrap(), [false, true, false]);
+    tokio::time::pause();
+    tokio::time::timeout(Duration::from_secs(61), ready).await.unwrap();
+    tokio::time::resume();
+    drop(busy);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn the_previous_version_runs_until_the_next_one_is_available_and_is_then_removed() {
     let plugged_node = Plugged::new();
     let (old, new) = (wasm("t", "1.0.0"), wasm("t", "2.0.0"));

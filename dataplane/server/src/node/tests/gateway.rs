@@ -170,6 +170,32 @@ async fn a_refusal_reaches_a_client_of_the_url_that_is_still_sending() {
 }
 
 #[tokio::test]
+async fn forwarded_strangers_make_room_for_a_client_at_the_port_of_a_replica() {
+    let (world, far, mut near) = (World::new(), named("far", 1), named("near", 2));
+    (near.shards[0].primary, near.shards[0].replicas[0].node) = (EMPTY, EMPTY);
+    let (url, gateway) = stable(&[&far]);
+    let [node, entry] = world.start_all([NODE, EMPTY], &[]).await;
+    apply_all(&node, vec![far.clone()], &without_routes(&gateway)).await;
+    apply_all(&entry, vec![near.clone()], &gateway).await;
+    let mut flood = Vec::new();
+    for _ in 0..20 {
+        let mut stranger = connect(url).await;
+        stranger.ask("PING", "+PONG\r\n").await;
+        flood.push(stranger);
+    }
+    let files = &entry.tenants.services.sockets.files;
+    let _rest = Vec::from_iter(std::iter::from_fn(|| files.take(far.tenant, 1)));
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+    let mut client = Peer(socket.connect(address(&near)).await.unwrap());
+    client.ask("PING", "+PONG\r\n").await;
+    flood[0].expect_end().await;
+    drop(flood);
+    entry.stop().await;
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn clients_are_told_apart_by_server_name_or_by_port() {
     let world = World::new();
     let (certificate, trusted) = certificate_of(&["red.test", "red-ro.test", "blue.test", "green.test", "127.0.0.1"]);
