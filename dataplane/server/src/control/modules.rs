@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! <folder>/<sha256>.wasm     module as it was pushed
-//! <folder>/<sha256>.new      left by a crash; removed
+//! <folder>/<sha256>.new      being written, or left by a crash
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -213,7 +213,9 @@ impl Store {
     /// Removes the files that aren't needed. Blocks on disk I/O.
     fn remove_unused(&self, needed: &BTreeSet<ModuleId>) {
         self.files().retain(|id, _| needed.contains(id));
-        let files: BTreeSet<PathBuf> = needed.iter().map(|id| self.path(*id, "wasm")).collect();
+        // A needed module may be written just now.
+        let paths = needed.iter().map(|id| ["wasm", "new"].map(|kind| self.path(*id, kind)));
+        let files = BTreeSet::from_iter(paths.flatten());
         let Ok(entries) = fs::read_dir(&self.folder) else {
             return;
         };
@@ -310,6 +312,16 @@ mod tests {
             [1, 2, 3, 4, 5].map(|number| path(number).exists()),
             [true, true, true, false, true]
         );
+    }
+
+    #[test]
+    fn a_removal_spares_a_module_that_is_being_written() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Modules::open(folder.path()).unwrap().0;
+        let paths = [1, 2].map(|number| store.path([number; 32], "new"));
+        paths.iter().for_each(|path| fs::write(path, "half").unwrap());
+        store.remove_unused(&[[1; 32]].into());
+        assert_eq!(paths.map(|path| path.exists()), [true, false]);
     }
 
     #[test]
