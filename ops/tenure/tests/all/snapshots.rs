@@ -211,7 +211,7 @@ async fn a_full_archive_shortens_the_restore_window_and_says_so() {
     .await;
     let window = window();
     assert!(
-        window.reason == "ArchiveFull" && window.message.ends_with("1 MiB"),
+        window.reason == "ArchiveFull" && window.message.contains("limited to 1 MiB"),
         "{window:?}"
     );
 
