@@ -246,7 +246,7 @@ impl Transport {
                 let permit = Arc::clone(&turns).acquire_owned();
                 permit.map(|permit| move |step: &mut dyn FnMut()| (step(), drop(permit)))
             };
-            // On the thread of Raft, a flood of them would cost a leader its office.
+            // On the thread of Raft, a flood of handshakes would delay heartbeats and cause an election.
             let accepting = on_helpers(Box::pin(async move { credentials.accept(stream).await }), turn, drop);
             let accepting = tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting);
             match seat.unless_evicted(accepting).await?.ok()?.ok()? {

@@ -148,7 +148,7 @@ async fn copy_while_working(from: &Location, to: &Location) -> anyhow::Result<Co
         Copier::begin(open(from)?, open(to)?, rand::random()).await?,
         Instant::now(),
     );
-    // What is written during the last pass is copied during the pause, in which the log drops nothing.
+    // Repeats the pass to keep the pause short: the log is not trimmed while the snapshotters pause.
     let mut before = Duration::MAX;
     loop {
         let began = Instant::now();

@@ -57,7 +57,7 @@ impl Running {
         }))
     }
 
-    /// Returns whether it has killed the process.
+    /// Kills the process if it is far beyond its reservation and memory is short. Returns whether it did.
     fn end_if_in_the_way(&self, spare_bytes: u64, available_bytes: impl Fn() -> u64) -> bool {
         let excess_bytes = self.watched.usage().memory_bytes.saturating_sub(self.reserved_bytes);
         // Other programs may be the cause, and a small excess then is of no help.
