@@ -2,7 +2,7 @@
 //! Guarantees that a job ends: at its deadline, when its order is withdrawn, or when it is an import and the writes of another tenant
 //! wait for its memory. It reserves more than half of the memory only for data that it is known to have, so no limit that a tenant chooses
 //! makes another wait. Only parsers know the size of data, and they may lie. So a job that holds more than the limits in the orders vouch for
-//! gives way to any waiting tenant, after the time that so much data would take. So does every import. Leaves to the `scheduler` when it begins.
+//! gives way to any waiting tenant, after the time that so much data would take. So does every import, fork and restore. Leaves to the `scheduler` when it begins.
 
 use std::future::pending;
 use std::pin::pin;
@@ -50,7 +50,7 @@ pub(crate) struct Job<'a> {
     pub(crate) vouched_bytes: u64,
     /// Whether the last job of the stream has failed.
     pub(crate) is_retry: bool,
-    /// Notified while any tenant waits for memory.
+    /// Notified while any tenant waits for the part of the memory that the job has.
     pub(crate) waiting: &'a Notify,
     pub(crate) scheduler: &'a Mutex<Scheduler>,
     pub(crate) clock: &'a dyn Clock,
@@ -120,22 +120,23 @@ impl Job<'_> {
         } else {
             self.snapshot_time()
         };
-        (self.is_import() && !scheduler.uses_spare(self.order.tenant)).then_some(turn)
+        let is_import = matches!(self.origin(), Some(Origin::RdbFile(_)));
+        (is_import && !scheduler.uses_spare(self.order.tenant)).then_some(turn)
     }
 
     /// Returns the time after which the job gives way to any tenant that waits for memory. `None`: never. To refuse the memory would be
     /// wrong: a shard whose limit was lowered has to replay the records from before, and a deleted source has no order.
     fn unvouched_turn(&self) -> Option<Duration> {
-        let scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
         let turn = UNVOUCHED_TURN_MIN.max(self.snapshot_time() * SNAPSHOT_TIMES_PER_JOB);
         let turn = if self.is_retry { turn * RETRY_TURNS } else { turn };
-        // Nothing vouches for the time of an import: a file with few keys can take any.
-        let is_unvouched = self.reserved_bytes > self.vouched_bytes || self.is_import();
-        (is_unvouched && !scheduler.uses_spare(self.order.tenant)).then_some(turn)
+        // Nothing vouches for the time of a copy: a file or an archive with few keys can take any.
+        let is_copy = matches!(self.origin(), Some(Origin::RdbFile(_) | Origin::Moments(_)));
+        (self.reserved_bytes > self.vouched_bytes || is_copy).then_some(turn)
     }
 
-    fn is_import(&self) -> bool {
-        matches!(self.task, Task::Begin | Task::RetryBegin) && matches!(self.order.origin, Some(Origin::RdbFile(_)))
+    /// Returns the origin from which the job creates the initial snapshot. `None` for other tasks.
+    fn origin(&self) -> Option<&Origin> {
+        (self.order.origin.as_ref()).filter(|_| matches!(self.task, Task::Begin | Task::RetryBegin))
     }
 
     /// Returns the time for a snapshot of data that fills the reservation.

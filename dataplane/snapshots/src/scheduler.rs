@@ -25,6 +25,8 @@ pub(crate) struct Scheduler {
     /// Virtual time at which the latest job began. A tenant that was idle begins here, so it can't save time for later.
     now: Duration,
     tenants: BTreeMap<TenantId, Share>,
+    /// Whether the last attempt to begin a job failed, and a small one was next that did not fit into the spare memory.
+    pub(crate) is_spare_awaited: bool,
 }
 
 /// State of a tenant that has work, or has had more than its share.
@@ -84,6 +86,7 @@ impl Scheduler {
             memory_bytes_max,
             now: Duration::ZERO,
             tenants: BTreeMap::new(),
+            is_spare_awaited: false,
         }
     }
 
@@ -109,6 +112,7 @@ impl Scheduler {
         // An import in the main pool may be stopped again and again.
         let free_spare_bytes = self.spare_bytes() - reserved_bytes(Pool::Spare);
         let is_left_to_spare = |due: &Due| due.task == Task::RetryBegin && bytes(due) <= free_spare_bytes;
+        let mut is_spare_awaited = false;
         // Within a pool, smaller jobs don't overtake one that waits for memory, or it could wait forever.
         let next_in = |(pool, size): (Pool, u64)| {
             let may_use = |due: &Due| bytes(due) <= size && !(pool == Pool::Main && is_left_to_spare(due));
@@ -122,10 +126,14 @@ impl Scheduler {
             });
             let possible = candidates.filter(|(_, due)| may_use(due));
             let (starts_at, next) = possible.min_by_key(|(starts_at, due)| (*starts_at, Reverse(due.task.rank())))?;
-            (bytes(&next) <= size - reserved_bytes(pool)).then(|| (pool, bytes(&next), starts_at, next))
+            let fits = bytes(&next) <= size - reserved_bytes(pool);
+            is_spare_awaited = pool == Pool::Spare && !fits;
+            fits.then(|| (pool, bytes(&next), starts_at, next))
         };
         let pools = [(Pool::Main, self.memory_bytes_max), (Pool::Spare, self.spare_bytes())];
-        let (pool, bytes, starts_at, next) = pools.into_iter().find_map(next_in)?;
+        let found = pools.into_iter().find_map(next_in);
+        self.is_spare_awaited = is_spare_awaited;
+        let (pool, bytes, starts_at, next) = found?;
         if pool == Pool::Main {
             self.now = starts_at;
         }
@@ -293,8 +301,11 @@ mod tests {
             [(); 3].map(|()| begin(&mut scheduler, &streams)),
             [Some(1), Some(3), None]
         );
+        assert!(scheduler.is_spare_awaited);
         scheduler.end(TenantId::new(3), SECOND);
         assert_eq!(begin(&mut scheduler, &streams), Some(4));
+        assert_eq!(begin(&mut scheduler, &streams[..2]), None);
+        assert!(!scheduler.is_spare_awaited, "a large job displaces no small one");
         scheduler.end(TenantId::new(1), SECOND);
         assert_eq!(
             begin(&mut scheduler, &streams),

@@ -111,6 +111,8 @@ pub struct Snapshotter {
     starving: Notify,
     /// Notified while any tenant waits for memory.
     waiting: Notify,
+    /// Notified while a small job waits for the spare memory.
+    waiting_for_spare: Notify,
     /// Time of the last request for the state of all streams in the log. Locked while the state of the streams is updated.
     asked_at: tokio::sync::Mutex<BootTime>,
 }
@@ -151,6 +153,7 @@ impl Snapshotter {
             scheduler: Mutex::new(Scheduler::new(options.memory_bytes_max)),
             starving: Notify::new(),
             waiting: Notify::new(),
+            waiting_for_spare: Notify::new(),
             options,
             rounds,
             start_parser,
@@ -589,6 +592,9 @@ impl Snapshotter {
         if next.is_none() && !waiting.is_empty() {
             self.waiting.notify_waiters();
         }
+        if self.scheduler().is_spare_awaited {
+            self.waiting_for_spare.notify_waiters();
+        }
         if next.is_none() && waiting.iter().any(|(_, is_short)| *is_short) {
             self.starving.notify_waiters();
         }
@@ -615,7 +621,10 @@ impl Snapshotter {
             reserved_bytes: next.memory_bytes.min(self.options.memory_bytes_max),
             vouched_bytes: vouched_bytes(order, orders),
             is_retry: streams.get(&next.stream).is_some_and(StreamState::is_failing),
-            waiting: &self.waiting,
+            waiting: match self.scheduler().uses_spare(order.tenant) {
+                true => &self.waiting_for_spare,
+                false => &self.waiting,
+            },
             scheduler: &self.scheduler,
             clock: &*self.rounds.clock,
         })

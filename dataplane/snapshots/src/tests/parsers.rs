@@ -17,6 +17,7 @@ use super::world::{OPTIONS, World, Writer, on_thread, order_of};
 use crate::failure::{Failure, Retry};
 use crate::job::{Ended, Job, grown_bytes, vouched_bytes};
 use crate::objects::PIECE_BYTES;
+use crate::orders::{Order, Origin};
 use crate::parser::{Answer, Parser, ParserError};
 use crate::scheduler::{Scheduler, Task};
 use crate::{ParserMemory, StartParser};
@@ -370,22 +371,30 @@ async fn a_large_import_gives_way_to_a_shard_that_fills_the_log() {
 }
 
 #[tokio::test]
-async fn an_import_keeps_its_memory_from_a_full_log_for_the_time_of_a_snapshot_at_most_and_from_others_for_a_turn() {
+async fn a_copy_keeps_its_memory_from_others_for_a_turn_and_an_import_from_a_full_log_for_the_time_of_a_snapshot() {
     let (world, ..) = importing().await;
     tokio::time::pause();
     let (orders, scheduler) = (&world.snapshotter.orders, Mutex::new(Scheduler::new(1)));
     let (current, starving) = (orders.borrow().clone(), tokio::sync::Notify::new());
     let waiting = tokio::sync::Notify::new();
-    for (task, other, seconds, runs_on) in [
-        (Task::Begin, &starving, 0, false),
-        (Task::RetryBegin, &starving, 10, true),
-        (Task::RetryBegin, &starving, 11, false),
-        (Task::Begin, &waiting, 59, true),
-        (Task::Begin, &waiting, 61, false),
-        (Task::CleanUp, &waiting, 61, true),
+    let import = &*current.streams[&STREAM];
+    let [fork, child] = [Origin::Moments, Origin::Parents].map(|origin| Order {
+        origin: Some(origin(Vec::new())),
+        ..import.clone()
+    });
+    for (order, task, other, seconds, runs_on) in [
+        (import, Task::Begin, &starving, 0, false),
+        (import, Task::RetryBegin, &starving, 10, true),
+        (import, Task::RetryBegin, &starving, 11, false),
+        (import, Task::Begin, &waiting, 59, true),
+        (import, Task::Begin, &waiting, 61, false),
+        (import, Task::CleanUp, &waiting, 61, true),
+        (&fork, Task::Begin, &starving, 0, true),
+        (&fork, Task::Begin, &waiting, 61, false),
+        (&child, Task::Begin, &waiting, 61, true),
     ] {
         let job = Job {
-            order: &current.streams[&STREAM],
+            order,
             task,
             began: world.clock.boot(),
             reserved_bytes: 1 << 30,
