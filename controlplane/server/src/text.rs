@@ -7,8 +7,9 @@ use time::format_description::well_known::Rfc3339;
 
 /// Formats a time as RFC 3339 in UTC with milliseconds.
 pub(crate) fn time(at: WallTime) -> String {
-    let nanos = i128::from(at.as_unix_millis()) * 1_000_000;
-    // Times after the year 9999 have no such format, and become the Unix epoch.
+    // The end of the year 9999. Later times have no such format, but a zone can reach them.
+    const MILLIS_MAX: u64 = 253_402_300_799_999;
+    let nanos = i128::from(at.as_unix_millis().min(MILLIS_MAX)) * 1_000_000;
     let at = OffsetDateTime::from_unix_timestamp_nanos(nanos).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     format!(
         "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:03}Z",
@@ -68,6 +69,7 @@ mod tests {
         for (millis, text) in [
             (0, "1970-01-01T00:00:00.000Z"),
             (1_700_000_000_007, "2023-11-14T22:13:20.007Z"),
+            (253_402_387_139_000, "9999-12-31T23:59:59.999Z"),
         ] {
             assert_eq!(time(WallTime::from_unix_millis(millis)), text);
         }

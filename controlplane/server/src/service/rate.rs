@@ -82,7 +82,7 @@ impl Limits {
         counted.map_err(|wait| too_many(wait, &account.message("changes")))
     }
 
-    /// Counts shards that a key of this tenant creates.
+    /// Counts shards that are created for this tenant.
     pub(crate) fn new_shards(&self, tenant: TenantKey, count: u16) -> Result<(), ApiError> {
         let counted = NonZeroU32::new(count.into()).map_or(Ok(()), |count| self.shards.count_many(&tenant, count));
         counted.map_err(|wait| too_many(wait, "this tenant has created too many shards lately"))

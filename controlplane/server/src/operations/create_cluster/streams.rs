@@ -34,8 +34,9 @@ fn numbered(groups: &[GroupId], first: u32) -> Vec<StreamId> {
 /// another shard, which the database does not know because it is an older copy.
 pub(crate) async fn allocate(call: &Call, shards: u16) -> Result<Vec<StreamId>, ApiError> {
     let groups = log_groups(call).await?;
-    if let Some(tenant) = call.key.tenant {
-        call.service.limits.new_shards(tenant, shards)?;
+    // Also with a key of the platform, which the controller for Kubernetes uses for whatever a tenant asks.
+    if let Some(tenant) = &call.tenant {
+        call.service.limits.new_shards(tenant.id, shards)?;
     }
     for _ in 0..STREAM_ATTEMPTS_MAX {
         let first = first_number(call, shards).await?;
