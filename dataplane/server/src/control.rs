@@ -39,7 +39,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, OptionFuture};
+use futures::future::{BoxFuture, MaybeDone, OptionFuture, maybe_done};
 use prometheus::Registry;
 use tenure_log::EngineVersion;
 use tenure_tenant::messages::Refused;
@@ -273,7 +273,8 @@ impl Control {
     /// [Stops](DataNode::stop) the node, and then reports the rest of its usage, or leaves that to the next process.
     pub async fn stop(&self, node: DataNode) {
         let tenants = Arc::clone(&node.tenants);
-        node.stop().await;
+        // The lease on the users is renewed only when their changes are applied.
+        node.stop_beside(async |node| self.apply_all(node).await).await;
         self.report_usage(&tenants, true).await;
     }
 
@@ -306,7 +307,7 @@ impl Control {
         let mut retry_after = RETRY_AFTER_MIN;
         let mut scope = Scope::default();
         // A download outlives newer states, or a tenant that keeps changing its clusters would let none end.
-        let (mut download, mut tried) = (None, BTreeSet::new());
+        let (mut download, mut tried) = (None::<MaybeDone<BoxFuture<()>>>, BTreeSet::new());
         loop {
             let changed = changed_plugins.send_replace(BTreeSet::new());
             scope.add(Scope::of(changed, []));
@@ -322,7 +323,12 @@ impl Control {
                     .iter()
                     .map(|one| (StreamId::from_bits(one.stream), one.bytes));
                 let awaited = Vec::from_iter(awaited);
-                incomplete = Box::pin(self.apply(node, part, &scope, modules, changes)).await;
+                // It may wait for a tenant each time.
+                let downloading = OptionFuture::from(download.as_mut()).then(|_| std::future::pending::<!>());
+                incomplete = tokio::select! {
+                    incomplete = Box::pin(self.apply(node, part, &scope, modules, changes)) => incomplete,
+                    never = downloading => never,
+                };
                 // Only now, so that a replica that arrives is never without its room.
                 node.tenants.services.room.set_awaited(awaited);
             }
@@ -332,11 +338,12 @@ impl Control {
                 let source = source.borrow_and_update().clone();
                 download = source.and_then(|source| {
                     let round = plugins::next_round(&missing, &mut tried);
-                    (!round.is_empty()).then(|| self.fetch(node, source, round).boxed())
+                    (!round.is_empty()).then(|| maybe_done(self.fetch(node, source, round).boxed()))
                 });
             }
             let is_idle = download.is_none();
             tokio::select! {
+                biased;
                 Some(()) = OptionFuture::from(download.as_mut()) => download = None,
                 _ = source.changed(), if !missing.is_empty() => (download, tried) = (None, BTreeSet::new()),
                 () = plugin_news.wait_for(|clusters| !clusters.is_empty()).map(drop) => {

@@ -292,14 +292,17 @@ impl Gateway {
         }
     }
 
-    /// Has the replicas send all forwarded clients away, and waits for that. Ends the connections of a replica that doesn't answer.
-    pub(crate) async fn stop(&self) {
-        let has_connections = || self.counters().connections() > 0;
+    /// Has the replicas send all forwarded clients away, and waits for that.
+    pub(crate) async fn send_away(&self) {
         self.forwarding.origin.set_stopping(true);
         wait_while(|| self.has_arriving(), GRACE * 2).await;
-        wait_while(has_connections, MOVE_TIMEOUT + GRACE).await;
+        wait_while(|| self.counters().connections() > 0, MOVE_TIMEOUT + GRACE).await;
+    }
+
+    /// Ends the connections that are left after [`Self::send_away`], and forgets all addresses.
+    pub(crate) async fn stop(&self) {
         self.forwarding.destinations.replace(GatewayLayout::default(), None);
-        wait_while(has_connections, GRACE * 2).await;
+        wait_while(|| self.counters().connections() > 0, GRACE * 2).await;
         self.forwarding.closer.finish().await;
     }
 }

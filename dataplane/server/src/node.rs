@@ -16,14 +16,17 @@ mod tests;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fmt;
+use std::future::pending;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroUsize;
+use std::pin::pin;
 use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::{OptionFuture, join, join_all, maybe_done};
 use prometheus::Registry;
 use tenure_lobby::Lobby;
 use tenure_log::{EngineVersion, Log};
@@ -35,6 +38,7 @@ use tenure_tenant::process::{Clocks, Seeds};
 use tenure_types::{Clock, FailedCheck, LeaseLength, NodeId, StreamId};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
+use tokio::time::{Instant, timeout_at};
 
 use self::hosted::{Inventory, Surroundings};
 use self::service::Service;
@@ -60,6 +64,10 @@ pub type LogFactoryError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Timeout for tenants when the node stops. Longer than a shard waits for its verdicts and for the answer to its release.
 const STOP_TIMEOUT: Duration = Duration::from_secs(11);
+
+/// Time that the shards without another replica get to stop, on a node that tenants share. Each is down until the slowest has stopped. Twice as
+/// long as a shard waits for busy clients.
+const UNREPLICATED_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Number of files for connections that each tenant can always have.
 const CONNECTIONS_GUARANTEED: usize = 32;
@@ -437,7 +445,7 @@ impl DataNode {
         let mut changes = self.reports().changes();
         async move {
             if changes.changed().await.is_err() {
-                std::future::pending::<()>().await;
+                pending::<()>().await;
             }
         }
     }
@@ -448,7 +456,7 @@ impl DataNode {
         let mut streams = self.reports().hosted.subscribe();
         loop {
             // Subscribe before the check, so that no change is missed.
-            let changed = std::pin::pin!(self.report_changed());
+            let changed = pin!(self.report_changed());
             streams.mark_unchanged();
             let settled = self.report().into_iter().filter(|replica| replica.has_settled);
             let settled = BTreeSet::from_iter(settled.map(|replica| replica.stream));
@@ -463,16 +471,42 @@ impl DataNode {
     }
 
     /// Stops the node: closes its ports, sends clients away, waits until executed writes are acknowledged, and releases the epochs. Takes a
-    /// limited time.
-    pub async fn stop(mut self) {
-        drop(self.probes);
+    /// limited time. Shards without another replica are down until the node is back, so they serve until all others have stopped.
+    pub async fn stop(self) {
+        self.stop_beside(async |_| pending().await).await;
+    }
+
+    /// Like [`Self::stop`], and runs `work` as long as shards serve. A layout that it applies changes only the configuration of clusters.
+    pub(crate) async fn stop_beside(mut self, work: impl AsyncFnOnce(&Self) -> Infallible) {
         // First, so that no client that is sent away comes back to this node.
         self.gateway.close_ports().await;
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        let removals = self.hosted.lock().await.stop_replicated();
+        let mut sent_away = pin!(maybe_done(self.gateway.send_away()));
+        // Clients can't reach an only node any more, so its shards have no reason to wait.
+        let has_peers = self.tenants.platform().borrow().peers.len() > 1;
+        let others = join(
+            join_all(removals),
+            OptionFuture::from(has_peers.then_some(&mut sent_away)),
+        );
+        tokio::select! {
+            biased;
+            _ = timeout_at(deadline - UNREPLICATED_STOP_TIMEOUT, others) => {}
+            never = work(&self) => match never {},
+        }
+
         self.tenants.stop();
-        self.hosted.lock().await.close_ports();
+        let mut hosted = self.hosted.lock().await;
+        let deadline = match hosted.is_shared() {
+            true => Instant::now() + UNREPLICATED_STOP_TIMEOUT,
+            false => deadline,
+        };
+        hosted.close_ports();
+        drop(hosted);
         // Nothing is ever sent. The channel closes when the processes of all tenants have ended.
-        let tenants = tokio::time::timeout(STOP_TIMEOUT, self.tenants_alive.recv());
-        let ((), ended) = tokio::join!(self.gateway.stop(), tenants);
+        let tenants = timeout_at(deadline, self.tenants_alive.recv());
+        let gateway = timeout_at(deadline, sent_away.then(|()| self.gateway.stop()));
+        let (_, ended) = tokio::join!(gateway, tenants);
         if ended.is_err() {
             tracing::warn!("a tenant did not stop in time, its process ends with the node");
         }

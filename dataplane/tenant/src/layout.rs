@@ -274,7 +274,7 @@ impl ClusterLayout {
     }
 
     /// Returns the shards that have a stream: the current ones, and the children of a resharding.
-    pub(crate) fn live_shards(&self) -> impl Iterator<Item = &ShardLayout> {
+    pub fn live_shards(&self) -> impl Iterator<Item = &ShardLayout> {
         let children = self.resharding.iter().flat_map(|resharding| &resharding.children);
         self.shards.iter().chain(children)
     }

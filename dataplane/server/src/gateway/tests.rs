@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use futures::FutureExt;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use tenure_log::{Create, Fence, Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_tenant::forwarded::{ACCEPTED, ALIVE, ForwarderId, MOVING, STOPPING, read_header};
@@ -518,7 +519,7 @@ async fn a_stopping_node_forwards_until_the_primary_closes_and_then_resets_no_cl
         client.send(vec![b'x'; 16 << 20]).await;
         drop(client);
     };
-    tokio::join!(world.gateway.stop(), serving);
+    tokio::join!(world.gateway.send_away().then(|()| world.gateway.stop()), serving);
 }
 
 #[tokio::test(start_paused = true)]

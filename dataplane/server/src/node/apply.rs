@@ -46,6 +46,13 @@ impl DataNode {
         unchanged: &BTreeSet<ClusterName>,
         configured: impl FnOnce(),
     ) -> Vec<Refused> {
+        if self.hosted.lock().await.is_stopping {
+            let mut refused = Vec::new();
+            let clusters = self.check_clusters(layout.clusters, unchanged, &mut refused).await;
+            update_clusters(&mut *self.hosted.lock().await, clusters, scope);
+            configured();
+            return refused;
+        }
         let GatewayLayout { peers, host, .. } = &layout.gateway;
         (self.tenants).change_platform(|platform| (platform.peers, platform.host) = (peers.clone(), host.clone()));
         let process = &self.tenants.process;

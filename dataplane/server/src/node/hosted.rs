@@ -37,6 +37,8 @@ pub(super) struct Inventory {
     /// Replicas that started dormant, and have no poll result yet.
     pub(super) unchecked: BTreeSet<StreamId>,
     pub(super) unchecked_added: Arc<Notify>,
+    /// Whether the node stops, and so hosts no new replica.
+    pub(super) is_stopping: bool,
 }
 
 /// Parts of the node that its inventory needs.
@@ -95,6 +97,7 @@ impl Inventory {
                 unconfirmed: BTreeMap::new(),
                 unchecked: BTreeSet::new(),
                 unchecked_added: Arc::default(),
+                is_stopping: false,
             })
         })
     }
@@ -251,6 +254,34 @@ impl Inventory {
         let ended = running.ended.after(move || services.room.remove(stream));
         tokio::spawn(ended.clone());
         self.removals.insert(stream, (Instant::now(), ended));
+    }
+
+    /// Begins the stop of the node. Stops the replicas of shards that another node can serve, and returns their ends.
+    pub(super) fn stop_replicated(&mut self) -> Vec<Ended> {
+        self.is_stopping = true;
+        let shards = self.clusters.values().flat_map(|cluster| cluster.layout.live_shards());
+        let alone = BTreeSet::from_iter(
+            shards
+                .filter(|shard| shard.replicas.len() == 1)
+                .map(|shard| shard.stream),
+        );
+        let is_replicated =
+            |stream: &StreamId, replica: &mut HostedReplica| replica.identity.is_retired || !alone.contains(stream);
+        let stop = |(stream, replica): (StreamId, HostedReplica)| {
+            let running = replica.entrance.running()?;
+            running.link.remove(stream);
+            Some(running.ended)
+        };
+        let mut ends = Vec::from_iter(self.replicas.extract_if(.., is_replicated).filter_map(stop));
+        ends.extend(self.removals.values().map(|(_, ended)| ended.clone()));
+        self.close_unused_ports();
+        ends
+    }
+
+    /// Whether several tenants have replicas here.
+    pub(super) fn is_shared(&self) -> bool {
+        let mut tenants = self.replicas.values().map(|replica| replica.identity.cluster.tenant);
+        tenants.next().is_some_and(|first| tenants.any(|other| other != first))
     }
 
     /// Returns the pending removal of a stream's previous replica, if any. Fails if its worker is stuck, so that nobody waits for it.

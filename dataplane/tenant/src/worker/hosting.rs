@@ -318,7 +318,7 @@ impl Hosting {
     fn remove(&mut self, stream: StreamId) {
         self.waiting.retain(|hosted| hosted.shard.stream != stream);
         if let Some(running) = self.running.get_mut(&stream) {
-            info!(replica = ?running.replica, "removing a shard");
+            info!(replica = ?running.replica, "stopping a replica");
             running.stop();
             if running.replica.holds_address() {
                 let address = Rc::clone(&running.address);

@@ -84,6 +84,42 @@ async fn a_replica_that_is_slow_to_be_removed_keeps_no_other_tenant_from_waking_
 }
 
 #[tokio::test]
+async fn a_shard_without_a_replica_serves_while_its_node_waits_for_the_stop_of_others() {
+    let (world, red, blue) = (World::new(), shared(), of_tenant("blue", 2));
+    let compiler = Arc::<Spinning>::default();
+    let (options, clusters) = (DataNodeOptions::new(NODE, 1), vec![red.clone(), blue.clone()]);
+    let node = (world.start_from(options, world.log.clone(), compiler.clone(), clusters)).await;
+    ready(&node).await;
+    let mut peer = connect(address(&red)).await;
+    peer.send(eval("return 1")).await;
+    compiler.until_called().await;
+    let meanwhile = async |node: &DataNode| {
+        assert_eq!(apply(node, vec![red.clone(), blue.clone()]).await, []);
+        assert!(
+            TcpStream::connect(address(&red)).await.is_err(),
+            "it is not hosted again"
+        );
+        connect(address(&blue)).await.ask("SET k v", "+OK\r\n").await;
+        compiler.is_released.store(true, Ordering::Relaxed);
+        std::future::pending().await
+    };
+    node.stop_beside(meanwhile).await;
+    assert!(compiler.is_released.load(Ordering::Relaxed));
+    assert!(world.ownership(&blue).await.released);
+}
+
+#[tokio::test]
+async fn a_stuck_tenant_does_not_keep_the_stopped_shards_of_others_down() {
+    let (world, red) = (World::new(), named("red", 1));
+    let (node, compiler) = busy(&world, &red, Duration::MAX).await;
+    assert_eq!(apply(&node, vec![red, of_tenant("blue", 2)]).await, []);
+    tokio::time::pause();
+    let stopped = tokio::time::timeout(crate::node::STOP_TIMEOUT / 2, node.stop()).await;
+    compiler.is_released.store(true, Ordering::Relaxed);
+    stopped.unwrap();
+}
+
+#[tokio::test]
 async fn a_cluster_on_a_stuck_thread_can_be_deleted_and_its_port_be_given_to_another_tenant() {
     let (world, red) = (World::new(), named("red", 1));
     let (node, compiler) = busy(&world, &red, Duration::MAX).await;
