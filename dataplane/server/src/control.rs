@@ -46,6 +46,7 @@ use tenure_tenant::messages::Refused;
 use tenure_types::{BootTime, Host, NodeId, StreamId};
 use tenure_wire::control_v1::{self as wire, Desired, DesiredChange};
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 use tonic::transport::Channel;
 use tracing::{debug, error, warn};
 
@@ -55,7 +56,7 @@ pub use self::desired_file::{DesiredFile, DesiredFileError};
 use self::fetch::Source;
 pub use self::modules::Modules;
 use self::modules::{ModuleId, Needed};
-use self::plugins::Missing;
+use self::plugins::{Missing, Tried};
 use self::renewal::Renewal;
 use self::usage::Usage;
 use crate::layout::Scope;
@@ -67,7 +68,7 @@ use crate::task::Task;
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 
-/// Pause before clusters are applied again after news of their plugins. Limits the work that a tenant can cause.
+/// Pause between two passes for news of plugins. Limits the work that a tenant can cause.
 const PLUGIN_NEWS_PAUSE: Duration = Duration::from_millis(100);
 
 /// Properties that a node sends to the control plane.
@@ -304,12 +305,16 @@ impl Control {
         }
         let (changed_plugins, mut plugin_news) =
             (&node.plugin_service.changed, node.plugin_service.changed.subscribe());
-        let mut retry_after = RETRY_AFTER_MIN;
+        // Outside of the loop, so that no tenant can put them off with its changes or news.
+        let (mut retry_after, mut retry_at, mut news_at) = (RETRY_AFTER_MIN, None, Instant::now());
         let mut scope = Scope::default();
         // A download outlives newer states, or a tenant that keeps changing its clusters would let none end.
-        let (mut download, mut tried) = (None::<MaybeDone<BoxFuture<()>>>, BTreeSet::new());
+        let (mut download, mut tried) = (None::<MaybeDone<BoxFuture<()>>>, Tried::default());
         loop {
             let changed = changed_plugins.send_replace(BTreeSet::new());
+            let has_news = !changed.is_empty();
+            // Has the plugins that run now reported.
+            self.applied.send_if_modified(|_| has_news);
             scope.add(Scope::of(changed, []));
             let newest = wanted.borrow_and_update().as_ref().map(|desired| {
                 scope.add(std::mem::replace(&mut self.received.unapplied(), Scope::of([], [])));
@@ -337,32 +342,30 @@ impl Control {
             if download.is_none() {
                 let source = source.borrow_and_update().clone();
                 download = source.and_then(|source| {
-                    let round = plugins::next_round(&missing, &mut tried);
+                    let round = tried.next_round(&missing);
                     (!round.is_empty()).then(|| maybe_done(self.fetch(node, source, round).boxed()))
                 });
             }
-            let is_idle = download.is_none();
+            if has_news {
+                news_at = Instant::now() + PLUGIN_NEWS_PAUSE;
+            }
+            let due_at = Instant::now() + retry_after;
+            retry_at = may_retry.then(|| retry_at.map_or(due_at, |at| due_at.min(at)));
+            let news = sleep_until(news_at).then(|()| plugin_news.wait_for(|clusters| !clusters.is_empty()).map(drop));
             tokio::select! {
                 biased;
-                Some(()) = OptionFuture::from(download.as_mut()) => download = None,
-                _ = source.changed(), if !missing.is_empty() => (download, tried) = (None, BTreeSet::new()),
-                () = plugin_news.wait_for(|clusters| !clusters.is_empty()).map(drop) => {
-                    // Has the plugins that run now reported.
-                    self.applied.send_modify(|_| ());
-                    let _ = tokio::time::timeout(PLUGIN_NEWS_PAUSE, wanted.changed()).await;
-                }
-                changed = wanted.changed() => {
-                    if changed.is_err() {
-                        std::future::pending::<!>().await
-                    }
-                    retry_after = RETRY_AFTER_MIN;
-                    tried.retain(|_| !is_idle);
-                }
-                () = tokio::time::sleep(retry_after), if may_retry => {
-                    retry_after = (retry_after * 2).min(RETRY_AFTER_MAX);
-                    tried.retain(|_| !is_idle);
+                Some(()) = OptionFuture::from(retry_at.map(sleep_until)) => {
+                    (retry_after, retry_at) = ((retry_after * 2).min(RETRY_AFTER_MAX), None);
+                    tried.allow_again();
                     self.recheck(&missing);
                 }
+                Some(()) = OptionFuture::from(download.as_mut()) => download = None,
+                _ = source.changed(), if !missing.is_empty() => (download, tried) = (None, Tried::default()),
+                Ok(()) = wanted.changed() => {
+                    retry_after = RETRY_AFTER_MIN;
+                    tried.allow_again();
+                }
+                () = news => {}
             }
         }
     }

@@ -18,12 +18,29 @@ use crate::node::DataNode;
 /// Modules that must be fetched, by tenant.
 pub(super) type Missing = BTreeMap<TenantId, BTreeSet<ModuleId>>;
 
-/// Returns one module of each tenant, so that none waits for all of another's, and adds them to `tried`. A module that is missing although
-/// it was tried has failed, or the disk loses it, so it is left out.
-pub(super) fn next_round(missing: &Missing, tried: &mut BTreeSet<ModuleId>) -> Vec<ModuleId> {
-    tried.retain(|id| missing.values().any(|ids| ids.contains(id)));
-    let next = |ids: &BTreeSet<ModuleId>| ids.iter().copied().find(|id| tried.insert(*id));
-    missing.values().filter_map(next).collect()
+/// Modules that are missing although they were fetched: that has failed, or the disk loses them.
+#[derive(Debug, Default)]
+pub(super) struct Tried {
+    /// Number of the period in which each was tried last.
+    modules: BTreeMap<ModuleId, u64>,
+    period: u64,
+}
+
+impl Tried {
+    /// Returns one module of each tenant, so that none waits for all of another's. Each module is tried once in a period.
+    pub(super) fn next_round(&mut self, missing: &Missing) -> Vec<ModuleId> {
+        (self.modules).retain(|id, _| missing.values().any(|ids| ids.contains(id)));
+        let next = |ids: &BTreeSet<ModuleId>| {
+            let id = *ids.iter().min_by_key(|id| self.modules.get(*id))?;
+            (self.modules.insert(id, self.period) != Some(self.period)).then_some(id)
+        };
+        missing.values().filter_map(next).collect()
+    }
+
+    /// Begins the next period.
+    pub(super) const fn allow_again(&mut self) {
+        self.period += 1;
+    }
 }
 
 /// Returns the modules of all plugins in a desired state.

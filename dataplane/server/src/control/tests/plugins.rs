@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use tenure_plugin_abi::MODULE_BYTES_MAX;
 use tenure_tenant::testing::plugins::{COMPILED_BYTES, FakeCompiler, wasm};
 use tenure_tenant::testing::until;
+use tenure_types::TenantId;
 use tenure_wire::control_v1::ModulePart;
 
 use super::*;
 use crate::control::fetch::{FetchError, collect};
 use crate::control::modules::id_of;
+use crate::layout::ClusterName;
 
 const NOT_READY: &str = "-PLUGIN plugin t is not ready on this node\r\n";
 
@@ -171,6 +173,39 @@ async fn neither_the_changes_nor_the_modules_of_a_tenant_keep_another_from_its_m
         }
         let has_plugin = |applied: &Applied| applied.refused.iter().all(|one| one.cluster.name != "neighbour");
         applied(&control, has_plugin).await;
+    })
+    .await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn constant_news_of_plugins_keep_no_failed_download_from_being_tried_again() {
+    let plugged_node = Plugged::new();
+    let (module, attempts) = (wasm("t", "1.0.0"), AtomicU64::new(0));
+    let wanted = plugged(cluster("c", 1), &[("1.0.0", &module)]);
+    let ask = move |_| {
+        let is_first = attempts.fetch_add(1, Ordering::Relaxed) == 0;
+        std::future::ready((!is_first).then(|| module.clone()).ok_or(FetchError::TimedOut)).boxed()
+    };
+    let (node, control) = (plugged_node.world.node(1), plugged_node.control());
+    control.source.send_replace(Some(Source::Test(Arc::new(ask))));
+    let other = ClusterName {
+        tenant: TenantId::new(99),
+        name: "noisy".to_owned(),
+    };
+    let news = async {
+        let changed = &node.plugin_service.changed;
+        loop {
+            changed.send_modify(|all| _ = all.insert(other.clone()));
+            drop(changed.subscribe().wait_for(BTreeSet::is_empty).await);
+        }
+    };
+    while_applying(&control, &node, async {
+        want(&control, 1, [wanted]).await;
+        tokio::select! {
+            () = applied(&control, |applied| applied.is_complete(1) && applied.refused.is_empty()) => {}
+            () = news => {}
+        }
     })
     .await;
     node.stop().await;
