@@ -59,7 +59,7 @@ impl Certificate {
 
     /// Reads a certificate in DER.
     pub fn from_der(der: &CertificateDer<'_>) -> Result<Self, IdentityError> {
-        let (_, parsed) = x509_parser::parse_x509_certificate(der).map_err(|_| IdentityError::Certificate)?;
+        let (rest, parsed) = x509_parser::parse_x509_certificate(der).map_err(|_| IdentityError::Certificate)?;
         let time = |at: x509_parser::time::ASN1Time| {
             WallTime::from_unix_millis(u64::try_from(at.timestamp()).unwrap_or(0).saturating_mul(1000))
         };
@@ -69,7 +69,8 @@ impl Certificate {
             subject: parsed.subject().as_raw().to_vec(),
             key: PublicKey(parsed.public_key().raw.to_vec()),
             name: entity.and_then(|entity| entity.valid_dns_names().find_map(Name::of)),
-            is_authority: parsed.is_ca(),
+            // TLS takes none that has bytes after its end.
+            is_authority: parsed.is_ca() && rest.is_empty(),
             not_before: time(parsed.validity().not_before),
             not_after: time(parsed.validity().not_after),
             der: der.clone().into_owned(),

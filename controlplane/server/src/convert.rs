@@ -7,7 +7,7 @@ use tenure_control_model::{Loading, NodeReport, PluginSeen, PortRange, Refusal, 
 use tenure_types::{Check, Epoch, Host, Incarnation, Lsn, NodeId, Portion, StreamId, TenantId, TenantLoad, WallTime};
 use tenure_wire::control_v1 as wire;
 
-/// Maximum length of a text from a node, in bytes. Longer texts are truncated.
+/// Maximum length of a text from a node or in an event, in bytes. Longer texts are truncated.
 const TEXT_BYTES_MAX: usize = 1024;
 /// Maximum number of replicas, refusals or plugins in one report.
 const REPLICAS_MAX: usize = 100_000;

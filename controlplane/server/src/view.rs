@@ -20,6 +20,7 @@ use tenure_types::{BootTime, Check, Epoch, NodeId, Owner, Quota, QuotaUse, WallT
 pub(crate) use self::allocations::Allocations;
 pub(crate) use self::focus::Focus;
 pub(crate) use self::sleep::asleep_in;
+use crate::convert::truncated;
 use crate::observed::{Observed, is_recent, since};
 use crate::options::Options;
 use crate::snapshots::SNAPSHOTTER_TIMEOUT;
@@ -273,13 +274,13 @@ impl View {
         self.left_behind(shard, primary, |node| owner != Some(node) && self.is_alive(node))
     }
 
-    /// Returns a new event about a cluster, or about the platform.
+    /// Returns a new event about a cluster, or about the platform. Shortens the message, since a tenant is limited only in rows.
     pub(crate) fn event(&self, kind: &str, cluster: Option<&Cluster>, message: String) -> Event {
         Event {
             id: EventId::new(new_id()),
             at: self.now,
             kind: kind.to_owned(),
-            message,
+            message: truncated(message),
             tenant: cluster.map(|cluster| cluster.tenant),
             cluster: cluster.map(|cluster| cluster.id),
             shard: None,

@@ -113,21 +113,18 @@ pub struct Allocation {
 
 impl Allocation {
     /// Returns the allocations of a cluster, given the memory that is allocated to each replica of a shard.
-    pub fn of(world: &World, cluster: &Cluster, bytes_of: impl Fn(&Shard) -> u64) -> Vec<Self> {
+    pub fn of(world: &World, cluster: &Cluster, bytes_of: impl Fn(&Shard, NodeId) -> u64) -> Vec<Self> {
         // Parents count for memory and ports, but not as members, when their children are placed.
         let replaced = world.stages_of(cluster.id).map(|(parents, _)| parents);
         let mut all = Vec::new();
         for shard in world.all_shards_of(cluster.id) {
-            let (bytes, stays) = (
-                bytes_of(shard),
-                replaced != Some(shard.lineage.stage) && !shard.is_retired(),
-            );
+            let stays = replaced != Some(shard.lineage.stage) && !shard.is_retired();
             all.extend(world.replicas_of(shard.id).map(|replica| Self {
                 node: replica.node,
                 port: replica.port,
                 shares_port: replica.shares_port,
                 tenant: Some(cluster.tenant),
-                bytes: bytes.saturating_add(world.excess_bytes(shard, replica.node)),
+                bytes: bytes_of(shard, replica.node).saturating_add(world.excess_bytes(shard, replica.node)),
                 member: (stays && replica.state == ReplicaState::Wanted).then_some(Member {
                     cluster: cluster.id,
                     tenant: cluster.tenant,
@@ -167,11 +164,11 @@ impl Allocation {
 impl Inventory {
     /// Creates the inventory of a world. `alive` tells which nodes are alive.
     pub fn of(world: &World, alive: impl Fn(&Node) -> bool) -> Self {
-        Self::counting(world, alive, |shard| world.reserved_bytes(shard))
+        Self::counting(world, alive, |shard, _| world.reserved_bytes(shard))
     }
 
     /// Like [`Inventory::of`], with the memory that is allocated to each replica of a shard.
-    pub fn counting(world: &World, alive: impl Fn(&Node) -> bool, bytes_of: impl Fn(&Shard) -> u64) -> Self {
+    pub fn counting(world: &World, alive: impl Fn(&Node) -> bool, bytes_of: impl Fn(&Shard, NodeId) -> u64) -> Self {
         let clusters = world.clusters.iter();
         Self::with(
             world,

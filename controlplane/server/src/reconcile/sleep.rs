@@ -4,14 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_control_model::{Change, Inventory, Node, Replica, ReplicaState, Shard, Standing};
-use tenure_types::NodeId;
+use tenure_types::{NodeId, StreamId};
 
-use crate::moves::{Planner, Target};
+use crate::moves::{Planner, Target, abort};
 use crate::text::data_node;
 use crate::view::View;
 
 /// Maximum number of replicas of a tenant on a node that one pass tries to place.
 const TRIED_MAX: usize = 8;
+
+/// Words by which a replica says that it has no room. One that is refused for another reason may hold its room.
+const WAITS_FOR_MEMORY: &str = "waiting for memory";
 
 /// Plans a move off a node whose awake replicas exceed its memory. The tenant that has waited longest goes first.
 pub(super) fn plan(view: &View) -> Vec<Change> {
@@ -41,19 +44,28 @@ fn plan_move(view: &View, node: &Node, replicas: &[&Replica]) -> Option<(u64, Ch
         return None;
     }
     let staying = || wanted().filter(|(replica, _)| view.successor_of(replica).is_none());
-    let refused = BTreeSet::from_iter(
-        view.report_of(node.id)?
-            .refusals
-            .iter()
-            .filter_map(|refusal| refusal.stream),
-    );
+    let refused = refusals(view);
     let standing = |shard: &Shard| view.seen(shard, node.id).map(|seen| seen.standing);
     let settled = || {
         staying()
             .filter(|(replica, _)| replica.replaces.is_none())
             .map(|(_, shard)| shard)
     };
-    let waits = |shard: &Shard| refused.contains(&shard.stream) && standing(shard) == Some(Standing::Loading);
+    let waits_on = |shard: &Shard, node| {
+        let is_loading = || {
+            view.seen(shard, node)
+                .is_some_and(|seen| seen.standing == Standing::Loading)
+        };
+        refused.contains(&(node, shard.stream)) && is_loading()
+    };
+    let waits = |shard: &Shard| waits_on(shard, node.id);
+    // Another replica can wake into the room that a move was given. The next pass then chooses again.
+    let arriving = wanted().filter(|(_, shard)| view.can_sleep(shard) && waits(shard));
+    let reason = format!("{} had no memory for it", data_node(node.id));
+    let writes = abort(view, arriving.map(|(replica, _)| replica), &reason);
+    if !writes.is_empty() {
+        return Some((0, Change { writes }));
+    }
     let serves = |shard: &Shard| matches!(standing(shard), Some(Standing::Primary | Standing::Replica));
     // One that has only begun to wake may get a refusal next, and must not displace another. One that can't sleep has its room from the start.
     let has_room = |shard: &Shard| {
@@ -63,16 +75,33 @@ fn plan_move(view: &View, node: &Node, replicas: &[&Replica]) -> Option<(u64, Ch
     // A wake-up can race with the placement of another replica. The node is then over its limit, although no replica waits.
     let held = staying().filter_map(|(_, shard)| has_room(shard).then_some(view.reserved_bytes(shard)));
     let is_race = held.fold(0, u64::saturating_add) > node.memory_bytes;
-    let waiting = settled().filter(|shard| waits(shard));
-    let awake = settled().filter(|shard| is_race && view.can_sleep(shard) && serves(shard));
-    let inventory = Inventory::counting(view, |node| view.is_alive(node.id), |shard| needed_bytes(view, shard));
-    let mut planner = Planner::with(view, inventory);
-    let (turn, planned) = in_turns(view, waiting.chain(awake)).find_map(|shard| {
-        let turn = view.turn_of(view.cluster(shard.cluster)?.tenant);
-        Some((turn, planner.place(shard, node.id, Target::Anywhere).ok()?))
-    })?;
+    let place = |bytes_of: &dyn Fn(&Shard, NodeId) -> u64| {
+        let waiting = settled().filter(|shard| waits(shard));
+        let awake = settled().filter(|shard| is_race && view.can_sleep(shard) && serves(shard));
+        let mut planner = Planner::with(view, Inventory::counting(view, |node| view.is_alive(node.id), bytes_of));
+        in_turns(view, waiting.chain(awake)).find_map(|shard| {
+            let turn = view.turn_of(view.cluster(shard.cluster)?.tenant);
+            Some((turn, planner.place(shard, node.id, Target::Anywhere).ok()?))
+        })
+    };
+    // Replicas that fit nowhere hold no room, and must not hide it. They count at first, since their tenants may lie.
+    let held_bytes = |shard: &Shard, node| match waits_on(shard, node) && view.can_sleep(shard) {
+        true => 0,
+        false => needed_bytes(view, shard),
+    };
+    let (turn, planned) = place(&|shard, _| needed_bytes(view, shard)).or_else(|| place(&held_bytes))?;
     let writes = planned.begin(view, &format!("{} had no memory to wake it", data_node(node.id)));
     Some((turn, Change { writes: writes.into() }))
+}
+
+/// Returns the replicas that report that they wait for memory.
+fn refusals(view: &View) -> BTreeSet<(NodeId, StreamId)> {
+    let on = |node: NodeId| {
+        let all = view.report_of(node).into_iter().flat_map(|report| &report.refusals);
+        all.filter(|one| one.reason.contains(WAITS_FOR_MEMORY))
+            .filter_map(move |one| Some((node, one.stream?)))
+    };
+    view.nodes.iter().flat_map(|node| on(node.id)).collect()
 }
 
 /// Returns the first shard of each tenant, then the second, and so on. Those that fit nowhere thus hold up no other tenant.
@@ -175,6 +204,41 @@ mod tests {
         let waits = refusal(Some(stream(2)), "waiting for memory");
         world.reports[0].refusals.push(waits);
         assert_eq!(moves(&world), 1);
+    }
+
+    #[test]
+    fn a_replica_that_fits_nowhere_hides_no_room() {
+        let (mut world, observed) = asleep();
+        // The second shard has room only on data-3, where the first one waits.
+        world.replicas[0].node = NodeId::new(3);
+        let mut first = world.reports[0].replicas[0].clone();
+        first.standing = Standing::Loading;
+        world.reports[2].replicas = vec![first].into();
+        world.reports[0].replicas[1].standing = Standing::Loading;
+        (world.nodes[0].memory_bytes, world.nodes[2].memory_bytes) = (1 << 20, 6 << 20);
+        let waits = |number| refusal(Some(stream(number)), "waiting for memory");
+        world.reports[0].refusals.push(waits(2));
+        let moves = |world: &World| plan(&View::of(world, &observed, &Options::default())).len();
+        assert_eq!(moves(&world), 0, "it may hold the room");
+        world.reports[2].refusals.push(waits(1));
+        assert_eq!(moves(&world), 1);
+    }
+
+    #[test]
+    fn a_move_whose_room_was_taken_goes_to_another_node() {
+        let (mut world, observed) = asleep();
+        world.nodes[0].memory_bytes = 6 << 20;
+        let on_first = |replica: &&mut Replica| replica.node.get() == 1 && replica.shard == ShardId::new(2);
+        let (node, generation) = (NodeId::new(2), world.generation);
+        world.replicas.iter_mut().find(on_first).unwrap().replaces = Some(Replaces { node, generation });
+        world.reports[0].replicas[0].standing = Standing::Primary;
+        world.reports[0].replicas[1].standing = Standing::Loading;
+        let planned = |world: &World| plan(&View::of(world, &observed, &Options::default()));
+        assert!(planned(&world).is_empty(), "it may get its room");
+        let waits = refusal(Some(stream(2)), "waiting for memory");
+        world.reports[0].refusals.push(waits);
+        let is_abort = |write: &Write| matches!(write, Write::AddEvent(event) if event.kind == "move-aborted");
+        assert!(planned(&world)[0].writes.iter().any(is_abort));
     }
 
     #[test]

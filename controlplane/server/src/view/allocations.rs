@@ -25,7 +25,7 @@ impl View {
         let (focus, known) = &mut *self.allocations.0.lock().unwrap_or_else(PoisonError::into_inner);
         let view = focus.next(self);
         view.forget_deleted(known);
-        let of = |cluster| Allocation::of(&view, cluster, |shard| view.promised_bytes(shard));
+        let of = |cluster| Allocation::of(&view, cluster, |shard, _| view.promised_bytes(shard));
         known.extend(view.clusters_in_focus().map(|cluster| (cluster.id, of(cluster))));
         // Keep these in focus: they count for less once the log confirms their sleep, and that changes no row.
         let may_shrink = |cluster: &&Cluster| {

@@ -92,6 +92,7 @@ pub(super) async fn wake(replica: &Replica) {
     }
     while !replica.services.node.take_room(replica.stream()).await {
         replica.advance(Event::Obstructed(Some(Obstacle::NoRoom)));
+        // The control plane knows it by its first three words.
         let why = "waiting for memory: other clusters of the node are awake, and the shard doesn't fit beside them";
         if replica.reporting.note_trouble(Some(why.to_owned())) {
             warn!(?replica, "the node has no room for a shard that wakes");

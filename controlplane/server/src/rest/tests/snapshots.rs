@@ -167,6 +167,18 @@ async fn data_of_an_upgraded_node_is_restored_only_on_upgraded_nodes() {
 }
 
 #[tokio::test]
+async fn a_request_cannot_make_an_event_long() {
+    let platform = shop_of_two().await;
+    let at = time(platform.ago(60)).replace('Z', &format!("{}Z", "0".repeat(60_000)));
+    let made = platform
+        .post(CLUSTERS, &restore(json!({"cluster": "shop", "at": at})))
+        .await;
+    assert_eq!(made.status, 202, "{}", made.text);
+    let events = platform.get("/v1/events?tenant=demo&cluster=copy").await;
+    assert_eq!(events.body["items"][0]["message"].as_str().unwrap().len(), 1024);
+}
+
+#[tokio::test]
 async fn a_restored_cluster_has_the_state_of_its_source_at_the_request() {
     let platform = shop_of_two().await;
     let made = platform.post(CLUSTERS, &restore(json!({"cluster": "shop"}))).await;
