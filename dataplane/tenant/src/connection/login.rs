@@ -51,6 +51,7 @@ pub(super) fn has_room(replica: &Replica, output: &mut Output) -> bool {
 pub(super) fn admit(replica: &Replica, client: &Client, output: &mut Output, reply: usize) -> bool {
     let quotas = &replica.services.budget.quotas;
     replica.services.node.note_login();
+    (replica.services.budget.handshakes).note_login(client.address.ip().into());
     // Links of other replicas have no user.
     let counted = client.has_user().then(|| quotas.connect(replica.has_recent_change()));
     match counted.transpose() {
