@@ -6,13 +6,9 @@ import os
 import re
 import signal
 import subprocess
-import tempfile
-import threading
-import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from machines import WORK, has, say, until
+from machines import has, say, until
 
 libc = ctypes.CDLL(None, use_errno=True)
 libc.ptrace.argtypes = [ctypes.c_long] * 4
@@ -23,7 +19,7 @@ SYSCALL, SPIN, CRASH = (bytes.fromhex(code) for code in ["0f05", "ebfe", "0f0b"]
 # Maps a MiB and fills it, for ever.
 ALLOCATE = bytes.fromhex("b809000000 31ff be00001000 ba03000000 41ba22000000 4983c8ff 4531c9 0f05 4889c7 b900001000 b001 f3aa ebd2")
 
-# Time without a write that a neighbour may see beyond a stall of the disk, in seconds.
+# Time without a write that a neighbour may see, in seconds.
 GAP_MAX = 0.5
 
 
@@ -80,18 +76,6 @@ def forbidden(node):
     }
 
 
-def longest_sync(done):
-    """Returns the longest time that the disk takes for a sync until `done` is set, in seconds."""
-    longest = 0
-    with tempfile.TemporaryFile(dir=WORK, buffering=0) as file:
-        while not done.wait(0.02):
-            began = time.monotonic()
-            file.write(b"x")
-            os.fdatasync(file)
-            longest = max(longest, time.monotonic() - began)
-    return longest
-
-
 def take_over(run, load):
     """Attacks from a new tenant that is on three nodes. `run` runs a line of shell that has `tenure`. `load` is that of the neighbour."""
     others = tenants()
@@ -113,13 +97,6 @@ def take_over(run, load):
         events = lambda: run("tenure event list --tenant hostile --limit 100")
         until("events say why", lambda: has(events(), "has crashed", "memory", "did not answer"))
 
-    # The disk of a virtual machine can stall while its host takes back gigabytes of freed memory, whatever program had them.
-    done = threading.Event()
-    stall = ThreadPoolExecutor().submit(longest_sync, done)
-    try:
-        gaps, errors = load.during("a tenant is taken over", attack)
-    finally:
-        done.set()
-    say(f"the longest sync of the disk took {stall.result():.1f} s")
-    assert others <= tenants() and not errors and max(gaps.values()) <= GAP_MAX + stall.result()
+    gaps, errors = load.during("a tenant is taken over", attack)
+    assert others <= tenants() and not errors and max(gaps.values()) <= GAP_MAX
     run("tenure cluster delete cache --tenant hostile --yes --no-final-snapshot --wait; tenure tenant delete hostile --yes")
