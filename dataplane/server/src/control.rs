@@ -328,7 +328,7 @@ impl Control {
                     .iter()
                     .map(|one| (StreamId::from_bits(one.stream), one.bytes));
                 let awaited = Vec::from_iter(awaited);
-                // It may wait for a tenant each time.
+                // Polls the download meanwhile, because each pass can wait 500 ms for a tenant.
                 let downloading = OptionFuture::from(download.as_mut()).then(|_| std::future::pending::<!>());
                 incomplete = tokio::select! {
                     incomplete = Box::pin(self.apply(node, part, &scope, modules, changes)) => incomplete,
